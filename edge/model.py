@@ -208,6 +208,14 @@ class Hours(Value, frozen=True):
     """A name of the IANA time zone database."""
 
 
+class Scale(Value, frozen=True):
+    """How many replicas load may call for, and how much load one is meant for."""
+
+    max: Annotated[int, Meta(ge=1, le=10_000)]
+    cpu: Annotated[int, Meta(ge=1, le=99)]
+    """Percent of a replica's own `Resources.cpus`."""
+
+
 class Run(Value, frozen=True):
     """When work that ends is started, and how often it is tried.
 
@@ -327,6 +335,8 @@ class Workload(Value, frozen=True):
     """Workloads of this deployment that it waits for (`edge.runs.needs`)."""
     hours: Hours | None = None
     """None: always."""
+    scale: Scale | None = None
+    """Where set, `replicas` is the least number, and the hub may add to it."""
 
     @property
     def reserved(self) -> int:

@@ -152,6 +152,9 @@ class ReplicaRow(Struct, frozen=True, kw_only=True, gc=False):
     ] = ""
     device: Annotated[str, Meta(description="id of the device")] = ""
     wanted: Annotated[Counter, Meta(description="the assigned version, 0: none")] = 0
+    scale: Annotated[
+        str, Meta(description="where load decides how many: their number and load")
+    ] = ""
 
 
 class Replicas(Struct, frozen=True, kw_only=True):

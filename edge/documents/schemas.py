@@ -135,6 +135,7 @@ SINCE: dict[Feature, int] = {
     Feature(ReplicaPlace, "ended"): 8,
     Feature(ReplicaStatus, "ended"): 8,
     Feature(ReplicaStatus, "state", values=("ready", "done")): 8,
+    Feature(Workload, "scale"): 9,
 }
 """Feature → the schema number that has it. Rows are added, and never changed."""
 

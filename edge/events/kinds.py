@@ -65,6 +65,7 @@ KINDS: Mapping[str, Kind] = {
     "revoked": Kind("hub", "A revoked device was cut off from the broker."),
     "rollout": Kind("hub", "A rollout took a step."),
     "run": Kind("device", "A run of a job ended, was missed or is tried again."),
+    "scaled": Kind("hub", "Load calls for one replica more or fewer."),
     "served": Kind("device", "A replica that it took over answers again."),
     "silent": Kind("hub", "A device is not heard any more."),
     "started": Kind("device", "Its edge-node started."),

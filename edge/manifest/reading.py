@@ -108,6 +108,10 @@ def _refuse_apart(drafts: list[tuple[Draft, Place]]) -> None:
             problem = 'cannot be "strict" together with others: each has its own lease'
             advice = 'write "available" or "none", or leave `together` out'
             raise place.at("failover").error(f"{problem}; {advice}")
+        if one.scale:
+            problem = "cannot follow the load while all replicas share one device"
+            advice = "write a number, or leave `together` out"
+            raise place.at("replicas").error(f"{problem}: {advice}")
         if one.replicas > 1 and one.ports:
             problem = f"cannot publish a port {one.replicas} times on one device"
             raise place.at("ports").error(f"{problem}, and `together` is true")

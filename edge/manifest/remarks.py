@@ -77,6 +77,9 @@ def notes(workload: Workload) -> tuple[str, ...]:
         found.append(f"what is in {', '.join(kept)} stays on the device it was on")
     if not workload.every and not workload.replicas:
         found.append("has replicas = 0 and runs nowhere")
+    if workload.scale:
+        load = f"they use more than {workload.scale.cpu} % of their cpus"
+        found.append(f"gets up to {workload.scale.max} replicas while {load}")
     if _probes_device(workload):
         advice = 'for the container leave "localhost" out: "http://:80/", ":80"'
         found.append(f"its health check asks the device itself; {advice}")

@@ -19,6 +19,7 @@ from edge.model import (
     Network,
     Port,
     Rejoin,
+    Scale,
     Ulimit,
     Workload,
 )
@@ -26,6 +27,8 @@ from edge.names import FACT_PREFIX
 from edge.placement import ports, slot_kinds
 
 REPLICAS_MAX = 10_000
+RANGE = {"min": "", "max": "", "cpu": "", "memory": "only `cpu` decides how many"}
+CPU_TARGET = 70  # percent: room for the minutes until one more answers
 TAKERS_MAX = 100
 SHM_MIN = 1024 * 1024  # bytes; less is a forgotten unit
 STOP_AFTER = (0.0, 3600.0)
@@ -70,6 +73,7 @@ KEYS = {
     "stop_grace_period": "write `stop_after`",
     "pull_policy": "an image is pinned by its digest; leave it out",
     "restart": "a replica that ends is started again; for work that ends write `run`",
+    "scale": 'write replicas = { min = 1, max = 4, cpu = "70%" }',
     "schedule": 'write run = { at = "0 2 * * *" }',
     "working_dir": "write `working_folder`",
 }
@@ -88,6 +92,7 @@ def draft(name: str, table: Table, deployment: str) -> Draft:
         name=name,
         image=UNRESOLVED,
         replicas=_replicas(table),
+        scale=_scale(table),
         every=table.read("every", parts.every, ""),
         failover=_failover(table),
         rejoin=_rejoin(table),
@@ -154,12 +159,45 @@ def _among_others(table: Table, template: Workload, deployment: str) -> Workload
 
 
 def _replicas(table: Table) -> int:
+    if "every" not in table and isinstance(table.content.get("replicas"), dict):
+        least = scalars.whole(1, REPLICAS_MAX)
+        return table.table("replicas", RANGE).read("min", least, 1)
     if "every" not in table:
         return table.read("replicas", scalars.whole(0, REPLICAS_MAX), 1)
     if "replicas" in table:
         problem = "cannot have both `every` and `replicas`: one on each device or in"
         raise table.error("every", f"{problem} each site, or so many in all")
     return 0
+
+
+def _scale(table: Table) -> Scale | None:
+    """Return how far load may raise the number of replicas, None for not at all."""
+    if not isinstance(table.content.get("replicas"), dict):
+        return None
+    inner, least = table.table("replicas", RANGE), _replicas(table)
+    if "max" not in inner:
+        raise inner.place.error("cannot tell how many there may be: write max = 4")
+    most = inner.read("max", scalars.whole(1, REPLICAS_MAX), least)
+    if least > most:
+        raise inner.error("min", f"cannot be above `max`: write {most} or less")
+    for is_refused, why in (
+        ("run" in table, "for a job: write a number"),
+        (_failover(table) == "strict", 'with failover = "strict": write a number'),
+        (
+            not sections.resources(table).cpus,
+            "without a limit that it is a share of: write resources = { cpus = 0.5 }",
+        ),
+    ):
+        if is_refused:
+            raise inner.place.error(f"cannot follow the load {why}")
+    return Scale(max=most, cpu=inner.read("cpu", _percent, CPU_TARGET))
+
+
+def _percent(value: object) -> int:
+    found = re.fullmatch(r"([1-9][0-9]?) ?%", str(value))
+    if found is None:
+        raise scalars.wrong(value, 'write a share from "1%" to "99%"')
+    return int(found[1])
 
 
 def _failover(table: Table) -> Failover:

@@ -27,6 +27,8 @@ def told(workload: Workload) -> str:
             return "one for every device"
         case "~":
             return "one for each site"
+        case _ if workload.scale:
+            return f"{workload.replicas} to {workload.scale.max} replicas"
         case _:
             return f"{workload.replicas} replicas"
 
@@ -46,7 +48,19 @@ def is_of(workload: Workload, slot: str) -> bool:
     name, found, place = parts_of(slot)
     if name != workload.name or found != mark(workload):
         return False
-    return found != "." or int(place) <= workload.replicas
+    return found != "." or int(place) <= most(workload)
+
+
+def most(workload: Workload) -> int:
+    """Return how many numbered slots of it there may be."""
+    return workload.scale.max if workload.scale else workload.replicas
+
+
+def is_extra(workload: Workload, slot: str) -> bool:
+    """Return whether a slot of it comes and goes with the load, as the hub says."""
+    if workload.scale is None or not is_of(workload, slot):
+        return False
+    return mark(workload) == "." and int(parts_of(slot)[2]) > workload.replicas
 
 
 def is_at(slot: str, site: str) -> bool:

@@ -41,6 +41,7 @@ def shape(workload: Workload) -> tuple[Workload, bool]:
     made = msgspec.structs.replace(
         workload,
         replicas=0,
+        scale=None,
         every="",
         failover="none",
         require={},

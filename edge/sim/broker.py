@@ -164,7 +164,8 @@ def _wants(session: Session, topic: str) -> bool:
         head, plus, tail = each.partition("+")
         if plus and topic.startswith(head):
             rest = topic[len(head) :].partition("/")[2]
-            if tail == f"/{rest}" or (tail == "/#" and rest):
+            is_below = tail.endswith("/#") and f"/{rest}".startswith(tail[:-1])
+            if tail == f"/{rest}" or (is_below and rest):
                 return True
         if each.endswith("/#") and not plus and topic.startswith(each[:-1]):
             return True

@@ -49,9 +49,10 @@ class Hub:
         """Know nothing but the fleet's anchor."""
         ledger = Ledger(fleet=fleet.FLEET, anchor=fleet.anchor(), counts_uses=True)
         self.state = State(hub=fleet.signing("hub").public, ledger=ledger)
+        name = FleetName(fleet.FLEET)
         self.session = Session(
             place=HUB,
-            topics=topics.for_hub(FleetName(fleet.FLEET)),
+            topics=(*topics.for_hub(name), topics.telemetry(name)),
             receive=self._receive,
             changed=self._changed,
         )

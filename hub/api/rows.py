@@ -223,6 +223,7 @@ def _on_node(
             address=report.address if report else "",
             device=standing.device,
             wanted=wanted[slot].version if slot in wanted else 0,
+            scale=view.scales.get(f"{status.deployment}/{status.workload}", ""),
         )
         if alarm and slot not in reported:
             row = structs.replace(row, reason=alarm)

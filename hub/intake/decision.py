@@ -1,8 +1,8 @@
 """Decide who runs what, from everything known: the hub's one decision.
 
-Fold the fleet, place, step rollouts, plan assignments, sign them. The same state gives
-the same answer; deciding twice in a row gives an empty one. Nothing is decided for a
-fleet whose root does not name this hub, and nothing that the operator did not sign.
+Fold the fleet, scale, place, step rollouts, plan assignments, sign them. The same state
+gives the same answer; deciding twice in a row gives an empty one. Nothing is decided
+for a fleet whose root does not name this hub, and nothing that no operator signed.
 """
 
 from collections.abc import Iterable, Mapping
@@ -13,7 +13,7 @@ from msgspec.structs import replace
 from edge import documents, envelope, placement
 from edge.documents import Assignment, Beacon, Deployment, Document, Report
 from edge.names import NodeName, Slot
-from edge.placement import Placement
+from edge.placement import Placement, sizes
 from edge.sealing import SigningKey
 from edge.trust import Ledger
 from hub.fleet import devices
@@ -24,6 +24,8 @@ from hub.placement.site_plans import Succession
 from hub.rollouts import health_reports, under_way, units
 from hub.rollouts.health_reports import Evidence
 from hub.rollouts.under_way import Course, KeptRollout
+from hub.scaling import scales
+from hub.scaling.scales import ScaleInput, Scales
 from hub.store.state import State
 
 TURNS_MAX = 2
@@ -46,6 +48,8 @@ class Decision(Struct, frozen=True, kw_only=True):
     """The reports that each of them sends on."""
     new_evidence: Mapping[str, Evidence] = field(default_factory=dict)
     """Those that were chosen otherwise than before."""
+    scales: Scales = field(default_factory=dict)
+    """Workloads whose number follows their load."""
 
     @property
     def documents(self) -> tuple[Document, ...]:
@@ -85,8 +89,10 @@ def decide(state: State, now: float) -> Decision:
     desired = replace(desired, versions=under_way.versions(courses.values()))
     plan = assignments.plan(desired, known)
     evidence = health_reports.gather(replace(state.proofs, courses=courses))
+    scaled, placed = scales.settled(scene.scales, _explained(placed, state, plan))
     return Decision(
-        placement=_explained(placed, state, plan),
+        placement=placed,
+        scales=scaled,
         plan=plan,
         succession=site_plans.plan(_outlook(state, scene.standings, ground, plan), now),
         deployments=ground.deployments,
@@ -125,6 +131,7 @@ def apply(state: State, decision: Decision, signed: Iterable[Signed]) -> None:
     state.evidence = dict(decision.evidence)
     wakes = (under_way.wake_at(decision.courses.values()), decision.succession.wake_at)
     state.decides_at = min((at for at in wakes if at is not None), default=None)
+    state.scales = decision.scales
     state.placement = decision.placement
     state.is_handing_over = decision.plan.is_handing_over
 
@@ -148,17 +155,31 @@ class _Scene(Struct, frozen=True, kw_only=True):
     reports: Iterable[Report]
     taken: takeovers.Taken
     holders: Mapping[Slot, NodeName]
+    scales: Scales
+    sizes: sizes.Sizes
 
 
 def _look(state: State, now: float) -> _Scene:
     reports = [each.report for each in state.heard.values()]
     taken = takeovers.learn(state.ledger, state.holdings, reports, state.ground)
     last = state.assignments.values()
+    standings = devices.fold(state.ledger, state.signals, now)
+    holders = assignments.holders(last, state.holdings, taken)
+    known = ScaleInput(
+        deployments=state.ground.deployments,
+        standings=standings,
+        assignments=state.assignments,
+        rolling=frozenset(n for n, each in state.courses.items() if each.is_under_way),
+    )
+    scaled = scales.step(known, state.scales, now)
     return _Scene(
-        standings=devices.fold(state.ledger, state.signals, now),
+        standings=standings,
+        scales=scaled,
+        sizes=sizes.of(each for each in holders if "@" not in each)
+        | {name: each.size for name, each in scaled.items()},
         reports=reports,
         taken=taken,
-        holders=assignments.holders(last, state.holdings, taken),
+        holders=holders,
     )
 
 
@@ -166,7 +187,7 @@ def _placed(
     state: State, scene: _Scene, ground: Ground, now: float
 ) -> tuple[Placement, SoFar, Desired]:
     """Return where everything would go, and what that is decided from."""
-    ledger = state.ledger
+    ledger, ground = state.ledger, ground.sized(scene.sizes)
     placed = _place(state, scene, ground)
     known = SoFar(
         fleet=ledger.fleet,
@@ -200,7 +221,8 @@ def _place(state: State, scene: _Scene, ground: Ground) -> Placement:
         for each in scene.standings.values()
         if not each.is_revoked
     ]
-    current = placement.held(state.placed.values(), scene.holders)
+    before = (sizes.fixed(each, scene.sizes) for each in state.placed.values())
+    current = placement.held(before, scene.holders)
     return placement.assign(ground.deployments.values(), views, current)
 
 

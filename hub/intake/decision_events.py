@@ -16,6 +16,7 @@ from hub.intake.decision import Decision
 from hub.placement import changes
 from hub.placement.changes import Change
 from hub.rollouts import events
+from hub.scaling import scales
 from hub.store.state import State
 
 NAMED_MAX = 10
@@ -37,6 +38,13 @@ def of(state: State, made: Decision) -> list[News]:
     """Return what a decision changes; ``state`` is from before it."""
     found = ways(state.ledger, made.succession.plans)
     return [*_places(state, made), *_rollouts(state, made), *_site_news(made), *found]
+
+
+def scaled(state: State, made: Decision, now: float) -> Iterator[News]:
+    """Yield why replicas come and go with their load."""
+    for name, text in scales.news(state.scales, made.scales, now):
+        parts = Parts(deployment=name.partition("/")[0])
+        yield News(kind="scaled", subject=name, text=text, parts=parts)
 
 
 def accepted(ledger: Ledger, taken: Iterable[Document]) -> Iterator[News]:

@@ -145,7 +145,7 @@ class Hearing(Struct, kw_only=True):
             case "event":
                 return self._event(state, node, message, now)
             case _ if leaf.startswith("telemetry/"):
-                return self._telemetry(node, leaf, message, now)
+                return self._telemetry(state, node, leaf, message, now)
             case _:
                 return self._refuse("message", "wrong-topic")
 
@@ -334,7 +334,7 @@ class Hearing(Struct, kw_only=True):
         return Effects(is_change=True, is_deciding=is_missed)
 
     def _telemetry(
-        self, node: NodeName, leaf: str, message: Message, now: float
+        self, state: State, node: NodeName, leaf: str, message: Message, now: float
     ) -> Effects:
         """Keep figures; others are told which there are."""
         if not self.samples.take(node, now):
@@ -346,7 +346,8 @@ class Hearing(Struct, kw_only=True):
         if self.history.take(node, told, now):
             self._refuse("telemetry", "too-many-keys")
         is_new = len(self.history.latest(node)) > known
-        return Effects(node=node) if is_new else NOTHING
+        is_due = _is_scaling(state, node, told, now)
+        return Effects(node=node if is_new else "", is_deciding=is_due)
 
     def _event(
         self, state: State, node: NodeName, message: Message, now: float
@@ -390,6 +391,18 @@ class Hearing(Struct, kw_only=True):
         known = word if word in KNOWN else "message"
         self.counters[f"{known}: {reason}"] += 1
         return NOTHING
+
+
+def _is_scaling(state: State, node: NodeName, told: telemetry.Told, now: float) -> bool:
+    """Note the load of a workload with a range; return whether to decide anew."""
+    scaling = state.scales.get(told.workload)
+    used = told.stretch.series.get("cpu_percent")
+    heard = state.heard.get(state.ledger.names[node])
+    if told.is_past or not (scaling and used and heard and heard.facts):
+        return False
+    if scaling.size != scaling.had or not scaling.gauge.copies:
+        return True  # its gauge does not know the replicas of today yet
+    return scaling.gauge.hear(node, used.last / 100 * heard.facts.cpus, now)
 
 
 def _decoded(payload: bytes, most: int, shape: type[Shape]) -> Shape:

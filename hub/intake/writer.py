@@ -326,7 +326,8 @@ class Desk:
     def _sign(self, made: Decision) -> tuple[Signed, ...]:
         """Sign what was decided, and believe it."""
         key = self.identity.key
-        self._news = decision_events.of(self.state, made)
+        self._news = [*decision_events.scaled(self.state, made, self.clock())]
+        self._news += decision_events.of(self.state, made)
         evidence = self.state.evidence
         signed = tuple(decision.sign(each, key) for each in made.documents)
         decision.apply(self.state, made, signed)

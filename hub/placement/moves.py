@@ -16,7 +16,8 @@ from msgspec import Struct, field
 from edge.documents import Deployment
 from edge.model import ReplicaPlace, Workload
 from edge.names import FACT_PREFIX, Slot, deployment_of
-from edge.placement import eligible, slot_kinds, together
+from edge.placement import eligible, sizes, slot_kinds, together
+from edge.placement.sizes import Sizes
 from hub.fleet.devices import Standing
 
 Asked = tuple[Deployment, Workload]
@@ -32,6 +33,14 @@ class Ground(Struct, frozen=True, kw_only=True):
     """What staged ones come from, until they are there."""
     staged: frozenset[str] = frozenset()
     """Deployments under a rollout."""
+
+    def sized(self, counts: Sizes) -> "Ground":
+        """Return this with a number of replicas wherever there is a range."""
+        after, before = (
+            {name: sizes.fixed(each, counts) for name, each in found.items()}
+            for found in (self.deployments, self.before)
+        )
+        return Ground(deployments=after, before=before, staged=self.staged)
 
     def asked(self, slot: Slot) -> Asked | None:
         """Return what a slot belongs to, None when it is asked for no longer."""

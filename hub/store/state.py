@@ -29,6 +29,7 @@ from hub.rollouts import under_way
 from hub.rollouts.health_reports import Evidence, Sources
 from hub.rollouts.under_way import Course, KeptRollout
 from hub.rollouts.units import Terms
+from hub.scaling.scales import Scales
 from hub.store.records import ReportRow, Stored
 from hub.store.recovery import Recovery
 
@@ -55,6 +56,8 @@ class FleetView(Struct, frozen=True, kw_only=True):
     """How each device is connected, and who says so."""
     issued: Mapping[str, Sequence[Issued]] = field(default_factory=dict)
     """Device's name → its certificates."""
+    scales: Mapping[str, str] = field(default_factory=dict)
+    """``deployment/workload`` → how many of its range run, and how busy they are."""
 
 
 class State(Struct, kw_only=True):
@@ -99,6 +102,8 @@ class State(Struct, kw_only=True):
     """Deployment → its rollout as it was last decided."""
     evidence: dict[str, Evidence] = field(default_factory=dict)
     """Deployment → the reports that its rollout sends on."""
+    scales: Scales = field(default_factory=dict)
+    """Workloads whose number follows their load, and what is known of that."""
     decides_at: float | None = None
     """When to decide again though nothing happens."""
     issued: dict[str, list[Issued]] = field(default_factory=dict)
@@ -162,6 +167,7 @@ class State(Struct, kw_only=True):
             alarms=self.alarms,
             links=neighbours.links(standings, self.beats, now),
             issued=self.issued,
+            scales={name: each.told(now) for name, each in self.scales.items()},
         )
 
     def take(self, accepted: Accepted) -> None:

@@ -252,6 +252,9 @@ class Agent:
             labels={**(word.labels if word else {}), **facts_labels(self.facts)},
             scheduling=node.scheduling if node else "active",
             is_ready=ledger.may_run(device),
+            planned=frozenset(
+                e.slot for e in (ledger.plan.slots if ledger.plan else ())
+            ),
             is_revoked=ledger.is_revoked(device),
         )
 

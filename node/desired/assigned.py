@@ -8,6 +8,8 @@ Rules:
 - A replica is given up only for a cause the operator signed: a newer deployment, a
   tombstone, this node drained or relabelled, this device revoked. An assignment that
   merely forgets one is refused for that replica: the hub cannot take away.
+- Of a range of replicas, those above the least are the hub's to give and to take. One
+  that was taken over stays for as long as the site's plan has it.
 - Which version of a deployment may run is `node.rollout.versions`.
 - A device whose voucher waits for approval runs nothing before its node document.
 """
@@ -20,6 +22,7 @@ from msgspec import Struct, field
 from edge.documents import Assignment, Deployment
 from edge.model import ReplicaPlace
 from edge.names import deployment_of, workload_of
+from edge.placement import slot_kinds
 from edge.trust import Refused
 from node.rollout import limits, versions
 from node.rollout.limits import Law, Places
@@ -56,7 +59,7 @@ def share(held: Places, assignment: Assignment | None, law: Law) -> Share:
     refused = tuple(
         _takes_away(place)
         for slot, place in kept.items()
-        if slot not in standing.settled.slots
+        if slot not in standing.settled.slots and not _is_extra(place, law)
     )
     return Share(
         places={**kept, **taken.places},
@@ -172,7 +175,14 @@ def _has_cause(place: ReplicaPlace, law: Law) -> bool:
     newest = law.deployments[place.deployment]
     is_old = newest.version > place.version
     is_drained = law.standing.scheduling == "drained"
-    return is_old or is_drained or _is_undone(place, newest, law)
+    is_spare = place.slot not in law.standing.planned and _is_extra(place, law)
+    return is_old or is_drained or is_spare or _is_undone(place, newest, law)
+
+
+def _is_extra(place: ReplicaPlace, law: Law) -> bool:
+    signed = law.signed(place)
+    workload = limits.workload_of(place, signed) if signed else None
+    return workload is not None and slot_kinds.is_extra(workload, place.slot)
 
 
 def _is_undone(place: ReplicaPlace, newest: Deployment, law: Law) -> bool:

@@ -182,6 +182,13 @@ class Papers(Struct, kw_only=True):
             self._asked = asked
         return self._movable
 
+    def lasting(self, slots: Iterable[str]) -> Iterator[str]:
+        """Yield the slots that are there whether or not the hub names them."""
+        for slot in slots:
+            found = self.one(slot)
+            if found and not slot_kinds.is_extra(found.workload, slot):
+                yield slot
+
     def one(self, slot: str) -> Movable | None:
         """Return what is in one slot, None if it may not move."""
         self.read()

@@ -353,8 +353,8 @@ class Site:
     def _scene(self, view: View) -> Scene:
         agent, papers = self.agent, self.papers
         offered, standing = agent.offered(), agent.standing()
-        slots = {*papers.planned, *offered, *self.failover.tenure.owners}
-        movable = papers.movable(slots)
+        owned = papers.lasting(self.failover.tenure.owners)
+        movable = papers.movable({*papers.planned, *offered, *owned})
         own = {self.failover.me: agent.facts.trouble}
         return Scene(
             view=view,

@@ -52,6 +52,8 @@ class Standing(Struct, frozen=True, kw_only=True):
     scheduling: Scheduling = "active"
     is_ready: bool = True
     is_revoked: bool = False
+    planned: frozenset[str] = frozenset()
+    """Slots in the hub's plan for its site."""
     settled: Settled = field(default_factory=Settled)
     staging: Staging = field(default_factory=Staging)
 

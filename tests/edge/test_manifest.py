@@ -279,6 +279,6 @@ def test_the_reference_names_every_field(shape: type[msgspec.Struct]) -> None:
     """In a row of its own."""
     keys = {field.name for field in msgspec.structs.fields(shape)}
     tables = {"resources", "health", "security", "window"}
-    keys -= {"values"}  # they stand in texts
+    keys -= {"values", "scale"}  # they stand in texts, and in `replicas`
     rows = set(re.findall(r"^\| `([a-z_]+)` \|", REFERENCE, re.MULTILINE))
     assert keys - tables - rows == set()

@@ -6,7 +6,7 @@ import pytest
 from edge import manifest
 from edge.errors import ManifestError
 from edge.manifest import workloads
-from edge.model import Port, Ulimit, Workload
+from edge.model import Port, Scale, Ulimit, Workload
 
 
 def workload(fields: str) -> Workload:
@@ -291,7 +291,7 @@ def test_the_known_keys_are_the_models_fields() -> None:
     """Except the name, which is in the header, and the labels, which are in texts."""
     known = {key for key, advice in workloads.KEYS.items() if not advice}
     fields = {field.name for field in msgspec.structs.fields(Workload)}
-    assert known == fields - {"name", "values"}
+    assert known == fields - {"name", "values", "scale"}
 
 
 @pytest.mark.parametrize("key", [key for key, word in workloads.KEYS.items() if word])
@@ -305,3 +305,30 @@ def test_what_only_a_document_refuses_has_a_place() -> None:
     ports = ", ".join(str(number) for number in range(1, 130))
     error = refusal(f"ports = [{ports}]")
     assert (error.path, error.line) == ("workload.app.ports", 4)
+
+
+def test_replicas_may_be_a_range() -> None:
+    """Its least is what runs in any case."""
+    found = workload(
+        'replicas = { min = 2, max = 4, cpu = "60 %" }\nresources.cpus = 1'
+    )
+    assert (found.replicas, found.scale) == (2, Scale(max=4, cpu=60))
+
+
+@pytest.mark.parametrize(
+    ("words", "advice"),
+    [
+        ("{ max = 4 }", "write resources = { cpus"),
+        ("{ min = 2 }", "write max = 4"),
+        ("{ min = 5, max = 4 }", "write 4 or less"),
+        ('{ max = 4 }\nfailover = "strict"', '"strict": write a number'),
+        ("{ max = 4 }\nrun = {}", "for a job"),
+        ("{ max = 4, cpu = 0.7 }\nresources.cpus = 1", '"1%" to "99%"'),
+        ('{ max = 4, memory = "70%" }', "only `cpu`"),
+    ],
+)
+def test_a_range_that_cannot_work_says_what_to_write(words: str, advice: str) -> None:
+    """At its own line."""
+    found = refusal(f"replicas = {words}")
+    assert advice in found.problem
+    assert found.line == 4

@@ -122,7 +122,9 @@ class Lab:
         return "\n".join(ends)
 
 
-def wait(ask: Callable[[], Any], what: str, *, within: float = PATIENCE) -> Any:
+def wait(
+    ask: Callable[[], Any], what: str, *, within: float = PATIENCE, every: float = 0.05
+) -> Any:
     """Return the first true answer; fail, naming what was awaited, after a while.
 
     Half of the time is left to those who are waited for: many a question is a program.
@@ -132,7 +134,7 @@ def wait(ask: Callable[[], Any], what: str, *, within: float = PATIENCE) -> Any:
         answer = ask()
         if answer:
             return answer
-        time.sleep(max(0.05, time.monotonic() - asked_at))
+        time.sleep(max(every, time.monotonic() - asked_at))
     raise AssertionError(f"waited {within:g} s in vain: {what}")
 
 

@@ -64,6 +64,9 @@ def _workload(found: Workload, names: Mapping[str, str]) -> dict[str, Any]:
         said.pop("replicas", None)
         if slot_kinds.is_bound(found):
             said.pop("failover", None)
+    elif found.scale:
+        limits = {"min": found.replicas, "max": said.pop("scale")["max"]}
+        said["replicas"] = limits | {"cpu": f"{found.scale.cpu}%"}
     else:
         said["replicas"] = found.replicas
     spelled: dict[str, Any] = {

@@ -23,6 +23,8 @@ DIGITS = 12  # of a digest: enough to compare by eye
 ROLLOUT = "[rollout]"
 TOGETHER = "together"
 FILES = "files."
+WRITTEN = {"scale.max": "replicas.max", "scale.cpu": "replicas.cpu"}
+"""Fields that a manifest has under another name."""
 
 
 class Field(msgspec.Struct, frozen=True, kw_only=True):
@@ -136,7 +138,7 @@ def _field(path: str, old: object, new: object) -> Field:
     before, after = _text(path, old), _text(path, new)
     if before == after:
         before, after = _exact(old), _exact(new)
-    return Field(path=path, before=before, after=after)
+    return Field(path=WRITTEN.get(path, path), before=before, after=after)
 
 
 def _exact(value: object) -> str:
@@ -214,6 +216,7 @@ PATHS: Mapping[str, Callable[[Any], str]] = MappingProxyType(
         "shm_size": _unless_zero(units.size),
         "log.size": _unless_zero(units.size),
         "resources.cpus": _unless_zero(units.number),
+        "scale.cpu": "{}%".format,
         "lease": units.duration,
         "stop_after": units.duration,
         "health.every": units.duration,

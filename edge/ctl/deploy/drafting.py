@@ -30,6 +30,7 @@ from edge.envelope import PAYLOAD_MAX
 from edge.errors import ConfigError, EdgeError, TrustError
 from edge.model import Workload
 from edge.names import NodeName
+from edge.placement import sizes
 from edge.rollout import strategies
 from edge.trust import authority
 
@@ -160,7 +161,8 @@ def _planned(
     current = device_rows.current(
         rows.replicas, [*others, *([before] if before else [])]
     )
-    placed = placement.assign([deployment], views, current)
+    sized = sizes.fixed(deployment, sizes.of(e.slot for e in rows.replicas if e.wanted))
+    placed = placement.assign([sized], views, current)
     where = device_rows.places(rows.replicas, deployment.name)
     fleet = rollout_limits.candidates(views, placed.places, where)
     word = ledger.controls.get(deployment.name)

@@ -177,7 +177,7 @@ def _cells(titles: Sequence[str], row: Sequence[str]) -> tuple[str, ...]:
 
 def _why(row: ReplicaRow) -> str:
     if row.healthy and row.state not in BETWEEN_RUNS:
-        return ""
+        return row.scale
     return units.restarted(row.reason, row.restarts)
 
 

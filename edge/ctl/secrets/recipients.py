@@ -19,7 +19,7 @@ from edge.ctl.fleet.approval import Device
 from edge.documents import Deployment
 from edge.model import Workload
 from edge.names import FACT_PREFIX, NodeName, Slot, workload_of
-from edge.placement import Held, NodeView, slot_kinds, together
+from edge.placement import Held, NodeView, sizes, slot_kinds, together
 
 
 class Sites(msgspec.Struct, frozen=True, kw_only=True):
@@ -33,6 +33,7 @@ class Sites(msgspec.Struct, frozen=True, kw_only=True):
 def recipients(deployment: Deployment, name: str, sites: Sites) -> tuple[NodeName, ...]:
     """Return the devices that secret ``name`` (its short name) is sealed to, sorted."""
     found: set[NodeName] = set()
+    deployment = sizes.largest(deployment)  # nobody is there to seal when load comes
     for workload in _reading(deployment, name):
         found |= _of_workload(deployment, workload, name, sites)
     return tuple(sorted(found))

@@ -111,4 +111,6 @@ def _where(workload: Workload) -> str:
         return f"every device{sites}"
     if workload.every:
         return f"every {workload.every.rpartition('=')[2] or workload.every}{sites}"
+    if workload.scale:
+        return f"{workload.replicas} to {workload.scale.max} replicas{sites}"
     return f"{counted(workload.replicas, 'replica')}{sites}"

@@ -7,6 +7,7 @@ from hypothesis import strategies as st
 from msgspec import structs
 from msgspec.structs import replace
 
+from edge.model import Scale
 from edge.rollout.shapes import Window
 from node.desired import assigned
 from node.rollout.limits import Law, Settled, Standing
@@ -312,3 +313,13 @@ def test_a_staged_share_computed_twice_is_the_same(before, offered, first):
     if not first:
         had = {slot for slot, each in held.items() if each.version == 2}
         assert {s for s, each in once.places.items() if each.version == 2} <= had
+
+
+def test_a_hub_scales_only_within_the_signed_range():
+    """It takes the second of one to two, but not the first, and gives no third."""
+    web = a.workload("web", replicas=1, scale=Scale(max=2, cpu=70))
+    signed = law({"web": a.deployment("web", workloads=(web,))}, HERE)
+    held = {slot: a.place(slot) for slot in ("web/web.1", "web/web.2")}
+    result = assigned.share(held, assignment(a.place("web/web.3")), signed)
+    assert [*result.places] == ["web/web.1"]
+    assert reasons(result) == ["out-of-limits", "takes-away"]
