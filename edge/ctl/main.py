@@ -45,7 +45,8 @@ COMMANDS = {
     "dashboard": (f"{HERE}.dashboard:dashboard", "Show the fleet in a browser."),
     "logs": (f"{HERE}.logs:logs", "Show what containers wrote."),
     "exec": (f"{HERE}.exec:execute", "Run a command in a container."),
-    "cp": (f"{HERE}.cp:cp", "Copy files into a container, or out of it."),
+    "cp": (f"{HERE}.cp:cp", "Copy files to or from a container or volume."),
+    "volumes": (f"{HERE}.volumes:listed", "List volumes on devices; remove one."),
     "port-forward": (
         f"{HERE}.port_forward:port_forward",
         "Reach a port of a container.",

@@ -10,7 +10,7 @@ from msgspec import Meta
 
 from edge.errors import WireError
 from edge.model import Value
-from edge.names import Counter, Seconds, ServiceName, Short, SlotName, Text
+from edge.names import Counter, Name, Seconds, ServiceName, Short, SlotName, Text
 
 SIDE_MAX = 10_000
 Side = Annotated[int, Meta(ge=1, le=SIDE_MAX)]
@@ -69,6 +69,48 @@ class CopyIn(OfReplica, frozen=True):
     """
 
     path: FilePath
+
+
+class OfVolume(Value, frozen=True):
+    """Every call to a volume says whose it is."""
+
+    deployment: Name
+    volume: Name
+
+    @property
+    def title(self) -> str:
+        """Return what people call it."""
+        return f"volume {self.deployment}/{self.volume}"
+
+
+class CopyVolume(OfVolume, frozen=True):
+    """As `CopyOut` or `CopyIn`, with a path from the root of a volume."""
+
+    path: FilePath
+
+
+class ListVolumes(Value, frozen=True):
+    """Answer with `KeptVolumes`."""
+
+    has_sizes: bool = False
+    """Counting looks at every file."""
+
+
+class KeptVolume(msgspec.Struct, frozen=True, kw_only=True):
+    """A volume on a device."""
+
+    deployment: Name
+    volume: Name
+    size: Counter | None = None
+    """Bytes, None where they were not counted."""
+    used_by: tuple[SlotName, ...] = ()
+    """Replicas that have their place there and mount it, whether or not they run."""
+
+
+class KeptVolumes(msgspec.Struct, frozen=True, kw_only=True):
+    """Those of a device that the operator reaches."""
+
+    volumes: tuple[KeptVolume, ...] = ()
 
 
 class ReadLogs(Value, frozen=True, kw_only=True):

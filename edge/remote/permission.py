@@ -3,7 +3,7 @@
 The rules are those of a deployment, for whoever may deploy a workload could have it do
 the same: a scope reaches the containers of its own deployments, on its own devices, and
 of those with rights on the device itself only with ``host``. What is no container's
-takes an operator without a scope.
+takes an operator without a scope. A volume is its deployment's, also after that ended.
 """
 
 from dataclasses import dataclass
@@ -33,7 +33,13 @@ class Subject:
     """The workload whose container is reached, as it was signed."""
 
     deployment: str
-    workload: Workload
+    workload: Workload | None
+    """None for a volume that no workload mounts."""
+
+    @property
+    def has_host_rights(self) -> bool:
+        """Return whether it reaches the device itself."""
+        return self.workload is not None and bool(host.problem(self.workload))
 
 
 def read(
@@ -76,18 +82,25 @@ def demand(permission: Permission, subject: Subject | None) -> None:
         beyond = "that takes an operator without a scope"
     else:
         reach = _reach(ledger, subject)
-        beyond = f"{subject.deployment}/{subject.workload.name} is beyond the scope"
-        beyond += host.problem(subject.workload) and ", or has rights on the device"
+        part = f"/{subject.workload.name}" if subject.workload else ""
+        beyond = f"{subject.deployment}{part} is beyond the scope"
+        beyond += ", or has rights on the device" if subject.has_host_rights else ""
     refused = authority.consent(permission.claim, reach, beyond)
     if refused is not None:
         raise TrustError(refused.reason, f"cannot obey: {refused.problem}")
+
+
+def reaches(permission: Permission, subject: Subject) -> bool:
+    """Return whether `demand` would let it pass."""
+    reach = _reach(permission.claim.ledger, subject)
+    return authority.consent(permission.claim, reach, "") is None
 
 
 def _reach(ledger: Ledger, subject: Subject) -> Reach:
     owner = ledger.owner(f"deployment/{subject.deployment}")
     word = ledger.word_on(ledger.me)
     site, labels = (word.site, word.labels) if word else ("", {})
-    is_open = not host.problem(subject.workload)
+    is_open = not subject.has_host_rights
 
     def reach(scope: Scope) -> bool:
         if authority.is_fleet_wide(scope):

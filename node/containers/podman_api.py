@@ -76,6 +76,15 @@ class Call(NamedTuple):
     within: float = REPLY_AFTER
 
 
+UNLISTED = "__"
+"""How names end of containers through which a volume is copied."""
+CONTAINERS = Call(
+    "GET", "/containers/json", {"all": "true", "filters": '{"name":["[^_]_?$"]}'}
+)
+"""All others: a list with one of them would wait until its copy is over, and Podman 4
+cannot leave out by a label."""
+
+
 class PodmanApi:
     """The service behind one socket."""
 

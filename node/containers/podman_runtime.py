@@ -329,7 +329,7 @@ class PodmanRuntime:
         )
 
     def _observe(self, images: tuple[str, ...]) -> Sighting:
-        answer = self._api.call(Call("GET", "/containers/json", {"all": "true"}))
+        answer = self._api.call(podman_api.CONTAINERS)
         listed = _decode(answer, list[_Listed])
         self._last_runs.only(entry.id for entry in listed)
         self.logs.only(name for entry in listed for name in entry.names or ())

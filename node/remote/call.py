@@ -1,15 +1,15 @@
 """What a handler is given: what was asked, by whom, and about which container."""
 
 from collections.abc import Awaitable, Callable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from edge.errors import ConfigError
 from edge.remote import bodies
-from edge.remote.bodies import Body
+from edge.remote.bodies import Body, OfVolume
 from edge.remote.permission import Subject
 from node.containers import container_spec
 from node.containers.container_spec import Host
-from node.containers.replica import Container
+from node.containers.replica import Container, Replica
 from node.containers.runtime import Runtime
 from node.desired.agent import Agent
 from node.network.traffic import Traffic
@@ -31,6 +31,8 @@ class Place:
     traffic: Traffic
     runs: Callable[[], Runs]
     """Returns the jobs of this device."""
+    carriers: set[str] = field(default_factory=set)
+    """Containers through which volumes are being copied now."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -43,6 +45,8 @@ class RemoteCall:
     """Who signed it, for people."""
     place: Place
     found: Container | None = None
+    reaches: Callable[[Subject], bool] = lambda _: False
+    """Returns whether its signers may know of something."""
 
     @property
     def container(self) -> Container:
@@ -65,6 +69,10 @@ class Service:
     what is the device's own takes an operator without a scope."""
     is_of_job: bool = False
     """Whether it names one that may have no container yet."""
+    volume: type[OfVolume] | None = None
+    """The shape of its body, where that names a volume."""
+    is_sifted: bool = False
+    """Whether any operator may ask, and is told only what the scope reaches."""
 
 
 def find(place: Place, slot: str) -> Container:
@@ -97,3 +105,28 @@ def subject(place: Place, container: Container) -> Subject | None:
         if workload.name == container.workload:
             return Subject(deployment=container.deployment, workload=workload)
     return None
+
+
+def placed(place: Place) -> tuple[Replica, ...]:
+    """Return what has its place here, also while it lacks its lease."""
+    agent = place.agent
+    return (*filter(None, map(agent.replica, agent.places)), *agent.older())
+
+
+def users(place: Place, volume: OfVolume) -> tuple[Replica, ...]:
+    """Return the replicas here that mount a volume, whether or not they run."""
+    return tuple(
+        each
+        for each in placed(place)
+        if each.deployment == volume.deployment
+        and any(one.source == volume.volume for one in each.workload.volumes)
+    )
+
+
+def keeper(place: Place, volume: OfVolume) -> Subject:
+    """Return whose a volume is: of its users, the one that is hardest to reach."""
+    workloads = [each.workload for each in users(place, volume)]
+    found = (
+        Subject(deployment=volume.deployment, workload=e) for e in (None, *workloads)
+    )
+    return max(found, key=lambda each: each.has_host_rights)

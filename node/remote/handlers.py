@@ -8,6 +8,7 @@ parameters: what was asked, and a stream that sends and takes bytes. What it rai
 from collections.abc import Mapping
 from types import MappingProxyType
 
+from edge.remote.bodies import CopyVolume, OfVolume
 from node.remote import (
     copying,
     describing,
@@ -19,6 +20,7 @@ from node.remote import (
     running_jobs,
 )
 from node.remote.call import Service
+from node.remote.volumes import content, stock
 
 HANDLERS: Mapping[str, Service] = MappingProxyType(
     {
@@ -32,6 +34,16 @@ HANDLERS: Mapping[str, Service] = MappingProxyType(
         "reach": Service(serve=reaching.serve),
         "restart": Service(serve=restarting.serve),
         "run": Service(serve=running_jobs.serve, is_of_container=False, is_of_job=True),
+        "volume-in": Service(
+            serve=content.take, is_of_container=False, volume=CopyVolume
+        ),
+        "volume-out": Service(
+            serve=content.send, is_of_container=False, volume=CopyVolume
+        ),
+        "volume-remove": Service(
+            serve=stock.remove, is_of_container=False, volume=OfVolume
+        ),
+        "volumes": Service(serve=stock.tell, is_of_container=False, is_sifted=True),
     }
 )
 """By the name of the call, as operators sign it."""

@@ -212,14 +212,18 @@ class Switchboard:
             target = calls.subject(place, found)
         elif service.is_of_job:
             target = calls.job(place, bodies.slot_of(command.body))
-        what = found.slot if found else place.agent.device.name
+        what, deed = found.slot if found else place.agent.device.name, command.call
+        if service.volume:
+            volume = bodies.read(command.body, service.volume)
+            target, deed = calls.keeper(place, volume), f"{deed} ({volume.title})"
         try:
-            permission.demand(allowed, target)
+            if not service.is_sifted:
+                permission.demand(allowed, target)
         except TrustError as error:
-            text = f"refused {command.call} of {allowed.operators}: {error}"
+            text = f"refused {deed} of {allowed.operators}: {error}"
             place.agent.tell("refused", what, text)
             raise
-        text = f"{command.call}, signed by {allowed.operators}"
+        text = f"{deed}, signed by {allowed.operators}"
         place.agent.tell("called", what, text, operator=allowed.operators)
         call = RemoteCall(
             name=command.call,
@@ -227,6 +231,7 @@ class Switchboard:
             operators=allowed.operators,
             place=place,
             found=found,
+            reaches=lambda subject: permission.reaches(allowed, subject),
         )
         return service, call
 

@@ -2,18 +2,31 @@
 
 import asyncio
 import io
+import os
 import tarfile
+from pathlib import Path
 from types import SimpleNamespace
 
 import msgspec
 import pytest
 
+from edge.ctl.remote.archive import unpack
 from edge.errors import EdgeError
 from edge.remote import terminal
-from edge.remote.bodies import CopyIn, CopyOut, Execute, Landing, Size
+from edge.remote.bodies import (
+    CopyIn,
+    CopyOut,
+    CopyVolume,
+    Execute,
+    Landing,
+    OfVolume,
+    Size,
+)
+from node.containers import podman_api
 from node.remote import copying, executing
 from node.remote.call import RemoteCall
 from node.remote.podman import exec_session
+from node.remote.volumes import carriers, content, stock
 
 SLOT = "web/web.1"
 BIG = bytes(range(256)) * 2000
@@ -59,7 +72,12 @@ def ask(box, container):
             name="test",
             body=msgspec.json.encode(body).decode(),
             operators="me",
-            place=SimpleNamespace(podman=box.url),
+            place=SimpleNamespace(
+                podman=box.url,
+                carriers=set(),
+                host=SimpleNamespace(fleet="f"),
+                agent=SimpleNamespace(places={}, replica={}.get, older=tuple),
+            ),
             found=SimpleNamespace(id=container, slot=SLOT, is_running=True),
         )
         await serve(call, stream)
@@ -167,3 +185,69 @@ async def test_a_path_that_is_not_there_is_named(ask):
         await ask(copying.send, CopyOut(slot=SLOT, path="/none"))
     with pytest.raises(EdgeError, match="/none"):
         await ask(copying.take, CopyIn(slot=SLOT, path="/none/x"))
+
+
+def in_volume(path):
+    """Return a path in the volume of a deployment that is gone."""
+    return CopyVolume(deployment="old", volume="data", path=path)
+
+
+@pytest.fixture(scope="module")
+def volume(box):
+    """Its folder, which is a user's alone."""
+    box.podman("volume", "create", "tutti-old_data")
+    said = box.podman("volume", "inspect", "-f", "{{.Mountpoint}}", "tutti-old_data")
+    folder = Path(said.strip())
+    os.chown(folder, 70, 71)
+    folder.chmod(0o700)
+    return folder
+
+
+async def test_a_volume_is_filled_for_its_owner_and_saved(ask, volume, tmp_path):
+    """Without an image or a container; no path leads out of it."""
+    (volume / "in").mkdir(0o700)
+    await ask(content.take, in_volume("/../in"), *archived(NAME, BIG))
+    file = volume / "in" / NAME
+    assert (file.stat().st_uid, file.stat().st_gid) == (70, 71)
+    assert file.parent.stat().st_mode & 0o777 == 0o700
+    (volume / "same").hardlink_to(file)
+    (volume / "link").symlink_to("same")
+    back = iter((await ask(content.send, in_volume("/"))).said)
+    assert not [*unpack(SimpleNamespace(take=lambda: next(back, None)), tmp_path)]
+    for name in (f"in/{NAME}", "same", "link"):
+        assert (tmp_path / name).read_bytes() == BIG
+
+
+async def test_a_line_that_stalls_and_breaks_harms_nothing(ask, box, volume):
+    """The daemon sees its containers meanwhile, and nothing of the copy stays."""
+    (volume / "kept").write_text("before")
+    listing = podman_api.CONTAINERS._replace(within=20)
+
+    class Stalling(Stream):
+        async def take(self):
+            if self.waiting:
+                return await super().take()
+            listed = podman_api.PodmanApi(box.url).call(listing).json()
+            assert ["calls"] in [each["Names"] for each in listed]
+            raise EdgeError("the line broke")
+
+    line = Stalling(*archived("kept", BIG * 4)[:-3])
+    with pytest.raises(EdgeError, match="the line broke"):
+        await ask(lambda call, _: content.take(call, line), in_volume("/"))
+    assert (volume / "kept").read_text() == "before"
+    assert not [*volume.parents[1].glob("[0-9a-f]*/_data/kept")]
+
+
+async def test_only_what_a_cut_copy_left_gives_way_to_removal(ask, box, volume):
+    """Somebody's own container keeps the volume; a copy does not make it anew."""
+    rest = ("--network=none", "-v", "tutti-old_data:/v", "localhost/calls:1", "true")
+    box.podman("create", f"--label={carriers.LABEL}=f", *rest)
+    box.podman("create", "--name=theirs", *rest)
+    meant = OfVolume(deployment="old", volume="data")
+    with pytest.raises(EdgeError, match="being used"):
+        await ask(stock.remove, meant)
+    box.podman("rm", "theirs")
+    await ask(stock.remove, meant)
+    with pytest.raises(EdgeError, match="cannot find volume old/data"):
+        await ask(content.take, in_volume("/"))
+    assert not volume.exists()

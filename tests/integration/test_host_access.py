@@ -155,6 +155,49 @@ def test_a_narrow_operator_reaches_into_nothing_of_others(fleet, bob):
         assert "beyond the scope" in bob.edgectl(*words, code=4).stderr
 
 
+NOTES = """
+name = "notes"
+
+[workload.add]
+image = "REGISTRY/web:1"
+sites = ["lab"]
+user = "1234"
+command = ["sh", "-c", "echo two >> /data/in/list"]
+volumes = ["data:/data"]
+run = { called = true }
+"""
+
+
+def test_a_volume_is_its_owners_from_before_a_first_run_to_after_the_end(fleet, bob):
+    """Filled, used, saved and removed, with no container that runs."""
+    (bob.folder / "in").mkdir(0o700)
+    (bob.folder / "in/list").write_text("one\n")
+    bob.edgectl("deploy", bob.manifest("notes", NOTES))
+    bob.edgectl("cp", "in", "volume/notes/data:/")
+    bob.edgectl("run", "notes/add")
+    removal = ("volumes", "remove", "notes/data")
+    assert "in use by notes/add" in bob.edgectl(*removal, "--yes", code=1).stderr
+    bob.edgectl("delete", "notes")
+    (row,) = bob.rows("volumes")["volumes"]
+    assert (row["node"], row["state"], row["scope"]) == ("n1", "orphaned", "bobs")
+    assert row["size"] >= len("one\ntwo\n")
+    assert "--yes" in bob.edgectl(*removal, code=1).stderr
+    bob.edgectl("cp", "volume/notes/data@n1:/", "saved")
+    assert (bob.folder / "saved/in/list").read_text() == "one\ntwo\n"
+    assert (bob.folder / "saved/in").stat().st_mode & 0o777 == 0o700
+    bob.edgectl(*removal, "--yes")
+
+
+def test_a_narrow_operator_reaches_no_volume_of_others(fleet, bob):
+    """And nobody sees those that are no deployment's."""
+    fleet.run("n1", "podman volume create tutti-till_old; podman volume create my-a_b")
+    _, line = fleet.edgectl("volumes").stdout.splitlines()
+    assert {"till/old", "n1", "unused"} <= {*line.split()}
+    assert bob.rows("volumes") == {"volumes": [], "unheard": {}}
+    bob.edgectl("cp", "volume/till/old@n1:/", "theirs", code=4)
+    bob.edgectl("cp", "added", "volume/till/old@n1:/", code=4)
+
+
 def test_a_terminal_in_a_container(fleet):
     """With its size, its keys and its exit code."""
     with reach.terminal(fleet, "exec", "-it", "till", "--", "sh") as shell:

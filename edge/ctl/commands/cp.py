@@ -1,5 +1,6 @@
-"""`edgectl cp`: files and folders, into a container or out of one."""
+"""`edgectl cp`: files and folders, to or from a container or a volume."""
 
+import posixpath
 import re
 from pathlib import Path, PurePosixPath
 
@@ -9,9 +10,10 @@ from edge.ctl.fleet.fleet import Fleet, open_fleet
 from edge.ctl.options import Chosen, shared
 from edge.ctl.output import terminal
 from edge.ctl.output.exits import Ended, Exit
-from edge.ctl.remote import archive, calling, targets
+from edge.ctl.remote import archive, calling, targets, volumes
+from edge.ctl.remote.stream import Stream
 from edge.remote import bodies
-from edge.remote.bodies import CopyIn, CopyOut, Landing
+from edge.remote.bodies import CopyIn, CopyOut, CopyVolume, Landing
 
 CONTENT = ("/.", "/./")
 """Behind a folder: what is in it, as `cp` and `docker cp` have it."""
@@ -28,6 +30,9 @@ def cp(chosen: Chosen, source: str, target: str) -> None:
     A folder is copied with all that is in it. If TARGET is a folder, the copy comes
     into it; with FOLDER/. only what is in the folder does. A file gets its name once it
     is whole.
+
+    volume/DEPLOYMENT/VOLUME[@NODE]:/PATH is a path in a volume, whether or not a
+    container runs.
     """
     start, end = _remote(source), _remote(target)
     if (start is None) == (end is None):
@@ -45,29 +50,41 @@ def _remote(text: str) -> tuple[str, str] | None:
     if found is None or Path(text).exists():
         return None
     if not found[2].startswith("/"):
-        problem = f"cannot copy {text!r}: write the path from the container's root"
+        problem = f"cannot copy {text!r}: write the path from the root"
         raise Ended(Exit.USAGE, f"{problem}: {found[1]}:/{found[2]}")
     return found[1], found[2]
 
 
-def _out(opened: Fleet, workload: str, path: str, target: Path) -> None:
-    row = targets.one(calling.replicas(opened, workload), workload)
-    place = target / (PurePosixPath(path).name or workload)
-    place = place if target.is_dir() else target
-    body = CopyOut(slot=row.slot, path=path)
-    with calling.call(opened, row.node, "copy-out", body) as stream:
+def _call(opened: Fleet, name: str, path: str, *, is_in: bool) -> tuple[Stream, str]:
+    """Return the stream of a copy, and for people whose files these are."""
+    if name.startswith(volumes.PREFIX) and name.count("/") > 1:  # no workload has two
+        meant, node = volumes.named(name)
+        node = node or volumes.one(volumes.ask(opened, (), has_sizes=False), meant).node
+        asked = CopyVolume(deployment=meant.deployment, volume=meant.volume, path=path)
+        call = "volume-in" if is_in else "volume-out"
+        return calling.call(opened, node, call, asked), f"{meant.title} on {node}"
+    row = targets.one(calling.replicas(opened, name), name)
+    call, shape = ("copy-in", CopyIn) if is_in else ("copy-out", CopyOut)
+    body = shape(slot=row.slot, path=path)
+    return calling.call(opened, row.node, call, body), f"{row.slot} on {row.node}"
+
+
+def _out(opened: Fleet, remote: str, path: str, target: Path) -> None:
+    name = PurePosixPath(posixpath.normpath(path)).name or PurePosixPath(remote).name
+    place = target / name if target.is_dir() else target
+    stream, whose = _call(opened, remote, path, is_in=False)
+    with stream:
         for each in archive.unpack(stream, place):
             terminal.tell(f"left out {each}")
         while stream.take() is not None:
             pass  # what fills up the last block
-    terminal.tell(f"copied {path} of {row.slot} on {row.node} to {place}")
+    terminal.tell(f"copied {path} of {whose} to {place}")
 
 
-def _in(opened: Fleet, said: str, workload: str, path: str) -> None:
+def _in(opened: Fleet, said: str, remote: str, path: str) -> None:
     source = Path(said)
-    row = targets.one(calling.replicas(opened, workload), workload)
-    body = CopyIn(slot=row.slot, path=path)
-    with calling.call(opened, row.node, "copy-in", body) as stream:
+    stream, whose = _call(opened, remote, path, is_in=True)
+    with stream:
         landing = bodies.read(stream.take() or b"", Landing)
         name = source.resolve().name if landing.is_folder else PurePosixPath(path).name
         if said.endswith(CONTENT) and landing.is_folder:
@@ -76,4 +93,4 @@ def _in(opened: Fleet, said: str, workload: str, path: str) -> None:
         stream.finish()
         while stream.take() is not None:
             pass
-    terminal.tell(f"copied {source} to {path} of {row.slot} on {row.node}")
+    terminal.tell(f"copied {source} to {path} of {whose}")

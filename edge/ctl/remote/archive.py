@@ -17,6 +17,8 @@ from typing import IO, Protocol, cast
 from edge.errors import ConfigError, WireError
 
 BLOCK = 16 * 1024
+ROOT = "…"
+"""Stands for a folder that came without a name."""
 
 
 class Pieces(Protocol):
@@ -77,13 +79,26 @@ def unpack(pieces: Pieces, target: Path) -> Iterator[str]:
         with tarfile.open(
             fileobj=cast("IO[bytes]", Pipe(pieces)), mode="r|", bufsize=BLOCK
         ) as archive:
-            for member in archive:
+            for member in _named(archive):
                 yield from _write(archive, member, target)
     except tarfile.TarError as error:
         raise WireError(f"cannot read what the device sends: {error}") from error
     except OSError as error:
         problem = f"cannot write {error.filename or target}: {error.strerror or error}"
         raise ConfigError(problem) from error
+
+
+def _named(archive: tarfile.TarFile) -> Iterator[TarInfo]:
+    """Yield all below one name: Podman gives none to the root of what is mounted."""
+    is_bare = None
+    for member in archive:
+        if is_bare is None:
+            is_bare = member.name.strip("/") in {"", "."}
+        if is_bare:
+            member.name = f"{ROOT}/{member.name.lstrip('/')}"
+            if member.islnk():
+                member.linkname = f"{ROOT}/{member.linkname.lstrip('/')}"
+        yield member
 
 
 def _plain(member: TarInfo) -> TarInfo | None:
@@ -98,7 +113,8 @@ def _plain(member: TarInfo) -> TarInfo | None:
 def _write(archive: tarfile.TarFile, member: TarInfo, target: Path) -> Iterator[str]:
     place = _below(target, member.name)
     if member.isdir():
-        place.mkdir(exist_ok=True)
+        # A database refuses folders that others may read, when it gets them back.
+        place.mkdir(member.mode & 0o777 | 0o700, exist_ok=True)
     elif member.isreg():
         content = archive.extractfile(member)
         assert content is not None  # noqa: S101 - a regular file has some

@@ -10,7 +10,7 @@ from edge.api.nodes import NodeRow
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.remote import calling
 from edge.errors import EdgeError, WireError
-from edge.model import MIB
+from edge.model import MIB, Value
 from edge.remote.bodies import Describe
 
 DEVICES_MAX = 20
@@ -39,12 +39,25 @@ def chosen(rows: Iterable[NodeRow]) -> tuple[str, ...]:
 
 def ask(opened: Fleet, named: Collection[str]) -> Inquiry:
     """Return what devices say of themselves: those that are named, or a few."""
-    told: dict[str, object] = {}
     missing: dict[str, str] = {}
     names = tuple(named) or chosen(opened.hub.nodes())
     if not named and (more := len(names) - DEVICES_MAX) > 0:
         names = names[:DEVICES_MAX]
         missing["the others"] = f"{more} were not asked; name those you want to hear"
+    found = ask_each(opened, names, "describe", Describe(events=EVENTS), WITHIN)
+    return Inquiry(told=found.told, missing={**missing, **found.missing})
+
+
+def ask_each(
+    opened: Fleet,
+    names: Iterable[str],
+    call: str,
+    body: Value,
+    within: float | None = None,
+) -> Inquiry:
+    """Return the JSON with which devices answer a call; ``within`` is for them all."""
+    told: dict[str, object] = {}
+    missing: dict[str, str] = {}
     # Threads ask neither a person for a passphrase nor the hub for keys of devices.
     _ = opened.operator
     pool = ThreadPoolExecutor(AT_ONCE, "inquiry")
@@ -55,10 +68,10 @@ def ask(opened: Fleet, named: Collection[str]) -> Inquiry:
         except EdgeError as error:
             missing[name] = str(error)
         else:
-            asked[pool.submit(_described, opened, name)] = name
-    done, late = wait(asked, WITHIN)
+            asked[pool.submit(_answer, opened, name, call, body)] = name
+    done, late = wait(asked, within)
     pool.shutdown(wait=False, cancel_futures=True)
-    missing |= {asked[each]: f"it did not answer in {WITHIN:g} s" for each in late}
+    missing |= {asked[each]: f"it did not answer in {within:g} s" for each in late}
     for each in done:
         name = asked[each]
         try:
@@ -68,10 +81,10 @@ def ask(opened: Fleet, named: Collection[str]) -> Inquiry:
     return Inquiry(told=dict(sorted(told.items())), missing=missing)
 
 
-def _described(opened: Fleet, name: str) -> object:
+def _answer(opened: Fleet, name: str, call: str, body: Value) -> object:
     said = b""
     try:
-        with calling.call(opened, name, "describe", Describe(events=EVENTS)) as stream:
+        with calling.call(opened, name, call, body) as stream:
             while (piece := stream.take(WITHIN)) is not None:
                 said += piece
                 if len(said) > SIZE_MAX:

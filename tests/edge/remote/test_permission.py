@@ -134,3 +134,11 @@ def test_where_two_have_to_sign_one_is_not_enough():
     found = ledger(operator_threshold=2, owner=None, also=(a.OPERATOR,))
     with pytest.raises(TrustError):
         read(found)
+
+
+@pytest.mark.parametrize("owner", ["shop", "bakery", "", None])
+def test_a_volume_without_a_workload_is_its_deployments(owner):
+    """Where nobody knows whose that was, no scope reaches it."""
+    left = Subject(deployment="web", workload=None)
+    assert permission.reaches(read(ledger(SHOP, owner)), left) == (owner == "shop")
+    assert permission.reaches(read(ledger(ALL, owner)), left)
