@@ -33,6 +33,7 @@ COMMANDS = {
     "plan": (f"{HERE}.plan:plan", "Show what a manifest would change."),
     "diff": (f"{HERE}.plan:diff", "Show in what a manifest differs."),
     "apply": (f"{HERE}.apply:apply", "Sign what changed in a folder of manifests."),
+    "pin": (f"{HERE}.apply:pin", "Give a folder the images that work in another."),
     "show": (f"{HERE}.apply:show", "Print the manifest of what runs."),
     "convert": (f"{HERE}.convert:convert", "Print the manifest for a Compose file."),
     "deploy": (f"{HERE}.deploy:deploy", "Sign a manifest and run it."),

@@ -108,6 +108,7 @@ def test_what_left_the_folder_ends_if_that_is_wanted(lab: Lab, folder: Path) -> 
     kept = clock.read_text()
     clock.unlink()
     lab.edgectl("apply", str(folder), "--yes")
+    assert "--yes" in lab.edgectl("apply", str(folder), "--prune", code=1).stderr
     assert versions(lab).keys() == {"clock", "own", "web"}
     lab.edgectl("apply", str(folder), "--yes", "--prune")
     assert versions(lab).keys() == {"own", "web"}
@@ -124,6 +125,25 @@ def test_a_folder_for_another_fleet_is_refused(lab: Lab, folder: Path) -> None:
     fleet.write_text(fleet.read_text().replace(lab.name, "elsewhere"))
     said = lab.edgectl("apply", str(folder), "--yes", "--prune", code=1).stderr
     assert "it is for 'elsewhere'" in said
+    said = lab.edgectl("deploy", str(folder / "web.toml"), code=1).stderr
+    assert "it is for 'elsewhere'" in said
+
+
+def test_the_wrong_folder_takes_nothing_of_another_one(lab: Lab) -> None:
+    """Neither by a fleet.toml that was copied, nor by a name that both have."""
+    before, made = versions(lab), lab.folder / "wrong"
+    made.mkdir()
+    lab.manifest("wrong/fleet", 'set = "shops"')
+    lab.manifest("wrong/a", CLOCK)
+    said = lab.edgectl("apply", "wrong", "--yes", "--prune", code=1).stderr
+    assert "cannot prune all of set 'shops'" in said
+    lab.manifest("wrong/fleet", 'set = "tests"')
+    lab.manifest("wrong/a", WEB)
+    said = lab.edgectl("apply", "wrong", "--yes", code=1).stderr
+    assert "web belongs to set 'shops'" in said
+    assert versions(lab) == before
+    lab.edgectl("apply", "wrong", "--adopt")
+    assert versions(lab)["web"] == before["web"] + 1
 
 
 STRICT = """
@@ -144,6 +164,20 @@ def test_two_manifests_may_need_the_same_word(lab: Lab) -> None:
         (made / f"{name}.toml").write_text(told)
     lab.edgectl("apply", str(made), "--yes")
     assert {"one", "two"} <= versions(lab).keys()
+
+
+def test_a_folder_names_the_voters(lab: Lab) -> None:
+    """Two changes are two versions, the second once devices know the first."""
+    lab.manifest("strict/fleet", '[site.lab]\nvoters = ["n9"]')
+    assert "cannot let 'n9' vote" in lab.edgectl("apply", "strict", code=1).stderr
+    for voter, before, version in (("n1", "n1, n2", 2), ("n2", "n1", 4)):
+        lab.manifest("strict/fleet", f'[site.lab]\nvoters = ["{voter}"]')
+        said = lab.edgectl("diff", "strict", "--exit-code", code=2).stdout
+        assert f"site/lab: voters {before} → {voter}" in said
+        lab.edgectl("apply", "strict", "--exit-code", code=2)
+        now = lab.rows("site", "voters", "lab")
+        assert (now["voters"], now["version"]) == ([voter], version)
+    lab.edgectl("plan", "strict", "--exit-code", code=0)
 
 
 def test_a_file_from_elsewhere_is_not_signed(lab: Lab) -> None:

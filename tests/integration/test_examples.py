@@ -45,6 +45,32 @@ def test_a_shop_is_tried_in_a_second_set(lab: Lab) -> None:
     lab.edgectl("delete", "shop")
 
 
+def test_production_gets_what_worked_in_staging(lab: Lab, tmp_path: Path) -> None:
+    """Though the tag has moved on by then, to an image that does not work."""
+    shutil.copytree(EXAMPLES / "fleet", lab.folder, dirs_exist_ok=True)
+    (tmp_path / "bin").mkdir()
+    fill(tmp_path, "busybox")
+    for name in ("sh", "httpd"):
+        (tmp_path / "bin" / name).symlink_to(shutil.which("busybox"))
+    push = ("image", str(tmp_path), "library/busybox:stable", "--command=sh")
+    lab.lab(*push)
+    assert "edgectl pin" in lab.edgectl("apply", "production", code=1).stderr
+    assert "pinned" in lab.edgectl("deploy", "production/menu.toml", code=1).stderr
+    lab.edgectl("pin", "production", code=3)
+    lab.edgectl("apply", "staging")
+    (tmp_path / "bin/sh").unlink()
+    lab.lab(*push)
+    (digest,) = lab.rows("pin", "production").values()
+    lab.edgectl("apply", "production")
+    assert lab.fetch("n2", port=8088) == "soup"
+    for name in ("menu-staging", "menu"):
+        assert digest in lab.edgectl("show", name).stdout
+    lab.edgectl("apply", "staging", "--timeout", "1s", "--exit-code", code=1)
+    lab.edgectl("pin", "production", code=6)
+    lab.edgectl("apply", "production", "--exit-code", code=0)
+    lab.edgectl("delete", "menu-staging")
+
+
 def test_notes_are_copied_at_night_and_when_somebody_asks(lab: Lab) -> None:
     """Both on one device."""
     deploy(lab, "backup")

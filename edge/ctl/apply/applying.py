@@ -12,10 +12,12 @@ import click
 from msgspec import Struct
 from msgspec.structs import replace
 
-from edge.ctl.apply import fleet_file
+from edge.ctl.apply import electing, fleet_file
+from edge.ctl.apply.electing import Election
 from edge.ctl.apply.folder import Folder
 from edge.ctl.deploy import drafting, images, manifests, watch
 from edge.ctl.deploy.drafting import Draft
+from edge.ctl.failover import ballot
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.output import tables, terminal
 from edge.ctl.output.exits import Ended, Exit
@@ -32,6 +34,7 @@ class Pending(Struct, frozen=True, kw_only=True):
     """One for each manifest, those included that say nothing new."""
     nodes: tuple[Node, ...] = ()
     """Devices that get other labels."""
+    elections: tuple[Election, ...] = ()
     ends: tuple[Tombstone, ...] = ()
 
     @property
@@ -42,7 +45,7 @@ class Pending(Struct, frozen=True, kw_only=True):
     @property
     def count(self) -> int:
         """Return how many things change."""
-        return len(self.new) + len(self.nodes) + len(self.ends)
+        return len(self.new) + len(self.nodes) + len(self.elections) + len(self.ends)
 
 
 def compare(
@@ -66,8 +69,9 @@ def compare(
         opened,
         {e.name: [draft.template for draft in e.workloads] for e in folder.manifests},
     )
-    rows = replace(rows, labels=folder.fleet.labels)
+    rows = replace(rows, labels=folder.fleet.labels, voters=folder.fleet.voters)
     nodes = labelling.words(opened, rows, is_yes=is_yes or is_dry)
+    elections = tuple(electing.needed(opened, rows.voters, rows.nodes, nodes))
     found, of = [each.workloads(rows.nodes) for each in asked], folder.fleet.set
     drafts = tuple(
         drafting.draft(
@@ -80,25 +84,49 @@ def compare(
         for written, workloads in zip(folder.manifests, found, strict=True)
     )
     return Pending(
-        drafts=drafts, nodes=nodes, ends=_ends(opened, folder) if is_pruned else ()
+        drafts=drafts,
+        nodes=nodes,
+        elections=elections,
+        ends=_ends(opened, folder) if is_pruned else (),
     )
 
 
 def _ends(opened: Fleet, folder: Folder) -> tuple[Tombstone, ...]:
     """Return the ends of what an earlier apply of the same set signed."""
     here = {each.name for each in folder.manifests}
-    return tuple(
-        opened.end_of(name)
-        for name, each in sorted(opened.ledger.deployments.items())
-        if each.set == folder.fleet.set and name not in here
+    known, of = opened.ledger.deployments, folder.fleet.set
+    signed = {name for name, each in known.items() if each.set == of}
+    if signed and signed.isdisjoint(here):
+        problem = f"cannot prune all of set {of!r} ({few(sorted(signed))})"
+        advice = "if this is the right folder, apply it without --prune first"
+        raise ConfigError(f"{problem}: {folder.path} has none of it; {advice}")
+    return tuple(map(opened.end_of, sorted(signed - here)))
+
+
+def foreign(change: Pending, folder: Folder) -> str:
+    """Return what a folder would change of another one's, "" for nothing."""
+    found = few(
+        f"{each.before.name} belongs to set {each.before.set!r}"
+        for each in change.new
+        if each.before and each.before.set not in {"", folder.fleet.set}
     )
+    return found and f"{found}; if folder and fleet are right, apply with --adopt"
+
+
+def settings(change: Pending) -> list[tuple[str, str, str]]:
+    """Return what changes because of ``fleet.toml``: whose, which, and how."""
+    rows = [(f"node/{e.name}", "label", tables.labels(e.labels)) for e in change.nodes]
+    for each in change.elections:
+        before, after = ", ".join(each.before) or "none", ", ".join(each.after)
+        rows.append((f"site/{each.site}", "voters", f"{before} → {after}"))
+    return rows
 
 
 def table(change: Pending) -> str:
     """Return for people what applying would do."""
     if not change.count:
         return f"{counted(len(change.drafts), 'manifest')}: nothing to change"
-    rows = [(f"node/{e.name}", "label", tables.labels(e.labels)) for e in change.nodes]
+    rows = settings(change)
     rows += [(e.plan.name, _verb(e), _why(e)) for e in change.new]
     rows += [(each.name, "end", "not in the folder any more") for each in change.ends]
     return tables.table(("NAME", "CHANGE", "WHAT"), rows)
@@ -119,18 +147,29 @@ def _why(draft: Draft) -> str:
     return "; ".join(filter(None, (changed, *problems)))
 
 
-def confirm(change: Pending, *, is_yes: bool) -> None:
-    """Ask a person who is there."""
-    if change.count and not is_yes and sys.stdin.isatty():
-        click.confirm(f"Apply {counted(change.count, 'change')}?", abort=True, err=True)
+def confirm(change: Pending, fleet: str, *, is_yes: bool) -> None:
+    """Ask a person who is there; nothing ends without an answer."""
+    if is_yes or not change.count:
+        return
+    if sys.stdin.isatty():
+        question = f"Apply {counted(change.count, 'change')} to fleet {fleet}?"
+        click.confirm(question, abort=True, err=True)
+    elif change.ends:
+        problem = f"cannot end {few(e.name for e in change.ends)} of fleet {fleet!r}"
+        raise ConfigError(f"{problem} without asking: answer beforehand with --yes")
 
 
-def hand_in(opened: Fleet, change: Pending) -> None:
+def hand_in(opened: Fleet, change: Pending, timeout: float | None) -> None:
     """Sign all of it and hand it in at once, labels first: places rest on them.
 
     Manifests may each need the same word, on a device or a site: it is said once.
+    Only further steps of voters follow later.
     """
+    within = watch.TIMEOUT if timeout is None else timeout
     documents: list[Document] = [*change.nodes]
+    for election in change.elections:
+        electing.wait(opened, election.site, within)
+        documents.append(ballot.document(opened, election.site, election.steps[0]))
     for each in change.drafts:
         documents += [*each.handout.documents, *each.voters]
         documents += [each.deployment] if each.plan.is_new_version else []
@@ -139,6 +178,8 @@ def hand_in(opened: Fleet, change: Pending) -> None:
         said.setdefault(document.stream, document)
     if said:
         opened.submit(*said.values())
+    for election in change.elections:
+        electing.finish(opened, election, within)
 
 
 def follow(

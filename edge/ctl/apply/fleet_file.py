@@ -1,9 +1,10 @@
-"""``fleet.toml`` beside manifests: whose folder it is, and values of its devices."""
+"""``fleet.toml`` beside manifests: whose folder it is, its labels and its voters."""
 
 from collections.abc import Mapping
 
 from msgspec import Struct, field
 
+from edge.ctl.failover.voters import VOTERS_MAX
 from edge.errors import ManifestError
 from edge.manifest import parts, reading, scalars
 from edge.manifest.fields import Place, Source, Table, content_of, converted
@@ -11,7 +12,7 @@ from edge.names import FACT_PREFIX
 
 NAME = "fleet.toml"
 NODES_MAX = 10_000
-KEYS = {"fleet": "", "set": "", "node": ""}
+KEYS = {"fleet": "", "set": "", "images_from": "", "node": "", "site": ""}
 NODE_KEYS = {"labels": "", "site": "a device's site comes with its token; leave it out"}
 
 
@@ -24,6 +25,10 @@ class FleetFile(Struct, frozen=True, kw_only=True):
     """What its deployments are marked with, so that `--prune` knows them."""
     labels: Mapping[str, Mapping[str, str]] = field(default_factory=dict)
     """Device → labels that it has to carry; others of it stay."""
+    voters: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
+    """Site → exactly the devices that vote there, sorted."""
+    images_from: str = ""
+    """The folder in which its images are tried first, seen from this one."""
 
 
 def parse(text: str, *, file: str = NAME) -> FleetFile:
@@ -39,7 +44,22 @@ def parse(text: str, *, file: str = NAME) -> FleetFile:
         fleet=root.read("fleet", parts.name, ""),
         set=root.read("set", parts.name, ""),
         labels=labels,
+        voters={
+            converted(name, parts.name, at): _voters(content_of(value, at), at)
+            for name, value, at in root.pairs("site", NODES_MAX)
+        },
+        images_from=root.read("images_from", scalars.text, ""),
     )
+
+
+def _voters(content: dict[str, object], place: Place) -> tuple[str, ...]:
+    table = Table(content=content, place=place)
+    table.allow({"voters": ""})
+    found = table.items("voters", parts.name)
+    if not 0 < len(found) <= VOTERS_MAX:
+        problem = f"cannot have {len(found)} voters: name 1 to {VOTERS_MAX} devices"
+        raise place.at("voters").error(problem)
+    return tuple(sorted(found))
 
 
 def _labels(content: dict[str, object], place: Place) -> dict[str, str]:

@@ -1,11 +1,13 @@
 """A folder as people keep it in git: manifests, and what they say of the fleet."""
 
+import re
 from collections.abc import Iterator
 from pathlib import Path
 
 from msgspec import Struct
+from msgspec.structs import replace
 
-from edge.ctl.apply import fleet_file
+from edge.ctl.apply import fleet_file, pins
 from edge.ctl.apply.fleet_file import FleetFile
 from edge.ctl.deploy import manifests
 from edge.ctl.home import contexts
@@ -13,6 +15,7 @@ from edge.errors import ManifestError
 from edge.manifest import Manifest
 
 MANIFESTS_MAX = 1000
+WORKLOAD = re.compile(r"^[ \t\[]*workload\b", re.MULTILINE)
 SHOWN = 10
 """Errors that are told at once."""
 
@@ -27,6 +30,36 @@ class Folder(Struct, frozen=True, kw_only=True):
 
 
 def read(path: Path) -> Folder:
+    """Return a folder as it is applied: with its pins, where it takes images over."""
+    found, file = as_written(path), path / pins.NAME
+    if not found.fleet.images_from:
+        return found
+    text = (
+        contexts.read(file, manifests.SIZE_MAX, ManifestError) if file.exists() else ""
+    )
+    known = pins.parse(text, file=str(file))
+    return replace(
+        found, manifests=tuple(pins.pinned(e, known) for e in found.manifests)
+    )
+
+
+def refuse_alone(file: Path, fleet: str) -> None:
+    """Raise where deploying one file would get around what its folder says."""
+    text = contexts.read(
+        file.with_name(fleet_file.NAME), manifests.SIZE_MAX, ManifestError
+    )
+    if WORKLOAD.search(text):  # a manifest that happens to be called so
+        return
+    found = _fleet(file.parent)
+    fleet_file.refuse_other(found, fleet, file=str(file))
+    if found.images_from:
+        problem = "cannot deploy it alone: the images of its folder are pinned"
+        raise ManifestError(
+            f"{problem}; run `edgectl apply {file.parent}`", file=str(file)
+        )
+
+
+def as_written(path: Path) -> Folder:
     """Return everything in a folder; raise `ManifestError` for all that is wrong."""
     files = sorted(each for each in path.glob("[!.]*") if each.is_file())
     own = [each for each in files if _is_manifest(each)]

@@ -51,6 +51,10 @@ def deploy(  # noqa: PLR0913 - its options
         opened.ask_ahead(*paths.planning(opened.trust.version), begun=begun)
         from edge.ctl.deploy import delivery, manifests
 
+        if file.is_file() and file.with_name("fleet.toml").is_file():
+            from edge.ctl.apply import folder
+
+            folder.refuse_alone(file, opened.context.fleet)
         draft = manifests.drafted(opened, file, picked, is_dry=False, is_yes=yes)
         for each in draft.plan.secrets:
             terminal.tell(f"  {each}")

@@ -43,11 +43,11 @@ def plan(chosen: Chosen, file: Path, *, picked: Picked, is_test: bool) -> None:
     with tested(is_test=is_test), open_fleet(chosen.context) as opened:
         from edge.ctl.deploy import manifests, plan_text
 
-        drafts = _drafted(opened, file, picked)
+        drafts, settings = _drafted(opened, file, picked)
         plans = [manifests.priced(opened, each) for each in drafts]
     as_data, as_text = plan_text.plan_json, plan_text.plan
     _show(chosen, file, [as_data(e) if chosen.is_json else as_text(e) for e in plans])
-    ended(is_test=is_test, is_changed=any(map(_is_changed, plans)))
+    _finish(chosen, plans, settings, is_test=is_test)
 
 
 @click.command()
@@ -60,23 +60,40 @@ def diff(chosen: Chosen, file: Path, *, picked: Picked, is_test: bool) -> None:
     with tested(is_test=is_test), open_fleet(chosen.context) as opened:
         from edge.ctl.deploy import plan_text
 
-        plans = [each.plan for each in _drafted(opened, file, picked)]
+        drafts, settings = _drafted(opened, file, picked)
+        plans = [each.plan for each in drafts]
     as_data, as_text = plan_text.diff_json, plan_text.diff
     _show(chosen, file, [as_data(e) if chosen.is_json else as_text(e) for e in plans])
-    ended(is_test=is_test, is_changed=any(map(_is_changed, plans)))
+    _finish(chosen, plans, settings, is_test=is_test)
 
 
-def _drafted(opened: Fleet, file: Path, picked: Picked) -> "tuple[Draft, ...]":
-    """Return what a manifest would have signed, or each of a folder."""
+def _drafted(
+    opened: Fleet, file: Path, picked: Picked
+) -> "tuple[Sequence[Draft], Sequence[str]]":
+    """Return what a manifest or folder would have signed: drafts, and other changes."""
     opened.ask_ahead(*paths.planning(opened.trust.version))
     if file.is_dir():
         from edge.ctl.apply import applying, folder
 
         written = folder.read(file)
-        return applying.compare(opened, written, is_dry=True).drafts
+        change = applying.compare(opened, written, is_dry=True)
+        if why := applying.foreign(change, written):
+            terminal.tell(why)
+        rows = applying.settings(change)
+        return change.drafts, [f"{name}: {what} {how}" for name, what, how in rows]
     from edge.ctl.deploy import manifests
 
-    return (manifests.drafted(opened, file, picked, is_dry=True),)
+    return (manifests.drafted(opened, file, picked, is_dry=True),), ()
+
+
+def _finish(
+    chosen: Chosen, plans: "Sequence[Plan]", settings: Sequence[str], *, is_test: bool
+) -> None:
+    """Say what changes beside deployments, and end as a script asked for."""
+    say = terminal.tell if chosen.is_json else terminal.show
+    for each in settings:
+        say(each)
+    ended(is_test=is_test, is_changed=bool(settings) or any(map(_is_changed, plans)))
 
 
 def _is_changed(plan: "Plan") -> bool:

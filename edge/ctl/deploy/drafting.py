@@ -182,7 +182,7 @@ def _planned(
         joined=frozenset(e.name for e in (*others, deployment) if e.together),
         ids={NodeName(row.name): row.id for row in rows.nodes},
     )
-    foreseen = ballot.foresee(opened, outlook)
+    foreseen = ballot.foresee(opened, outlook, rows.voters)
     missing = [f"secret {name} was never set" for name in made.missing]
     said = {
         "secrets": (*missing, *made.notes),

@@ -1,5 +1,7 @@
 """The voters a deploy names along with it, and what a lost device means with them."""
 
+from collections.abc import Mapping
+
 import msgspec
 
 from edge.ctl.failover import prospects, voters, voting
@@ -16,14 +18,18 @@ class Foreseen(msgspec.Struct, frozen=True, kw_only=True):
     prospects: tuple[str, ...]
 
 
-def foresee(opened: Fleet, outlook: Outlook) -> Foreseen:
+def foresee(
+    opened: Fleet, outlook: Outlook, named: Mapping[str, tuple[str, ...]]
+) -> Foreseen:
     """Return whom to name where ``strict`` work comes, and what then may be expected.
 
     Documents of devices and voters must have been fetched if there is such work.
+    ``named`` are the voters that sites get anyway, by their names.
     """
     sites = prospects.strict_sites(outlook)
-    begun = voting.first(opened.ledger, opened.me, sites) if sites else {}
-    names = voting.names(opened.ledger, sites, begun)
+    rest = {*sites} - named.keys()
+    begun = voting.first(opened.ledger, opened.me, rest) if rest else {}
+    names = voting.names(opened.ledger, sites, begun) | dict(named)
     return Foreseen(
         documents=tuple(document(opened, site, begun[site]) for site in begun),
         voters=tuple(_said(opened, site, names[site]) for site in begun),

@@ -8,7 +8,7 @@
   than the odd number below it.
 """
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 
 import msgspec
 
@@ -70,6 +70,24 @@ def chosen(
         wanted = _without(kept, wish.removed, site, names)
     _check(before, wanted, names)
     return wanted
+
+
+def steps(
+    before: Sequence[str], after: Sequence[str], heard: Collection[str]
+) -> tuple[tuple[str, ...], ...]:
+    """Return the versions that lead to other voters, each one voter from the last.
+
+    Those that are ``heard`` come first and go last, so that a majority can answer.
+    """
+    if not before:
+        return (tuple(after),)
+    now, found = tuple(before), []
+    while changes := {*now} ^ {*after}:
+        able = (e for e in changes if len(now) != (1 if e in now else VOTERS_MAX))
+        _, _, one = min(((e in heard) == (e in now), e in now, e) for e in able)
+        now = tuple(e for e in now if e != one) if one in now else (*now, one)
+        found.append(now)
+    return tuple(found)
 
 
 def remarks(voters: int, devices: int) -> tuple[str, ...]:

@@ -36,6 +36,8 @@ class Rows(msgspec.Struct, frozen=True, kw_only=True):
     replicas: tuple[ReplicaRow, ...]
     labels: Mapping[str, Mapping[str, str]] = field(default_factory=dict)
     """Device → labels that it gets before anything is placed."""
+    voters: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
+    """Site → names of the voters that it gets along with that."""
 
 
 class Holders(Struct, kw_only=True):

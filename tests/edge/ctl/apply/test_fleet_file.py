@@ -27,6 +27,9 @@ labels = { table = "12" }
         ("[node.n1]\nsite = 'a'", "comes with its token"),
         ("[node.n1]\nlabels = { a = 1 }", "node.n1.labels.a"),
         ("[node.n1]\nlabels = { 'fact.arch' = 'x' }", "a device says that of itself"),
+        ("[site.a]\nvoters = []", "name 1 to 15"),
+        ("[site.a]\nvoters = ['n1', 'n1']", "twice"),
+        ("[site.a]\nvoter = ['n1']", "did you mean voters?"),
         ("[node]\nn1 = 3", "write a table"),
     ],
 )

@@ -1,6 +1,8 @@
 """Who votes for a site: what is chosen by itself, and what an operator may change."""
 
 import pytest
+from hypothesis import given
+from hypothesis import strategies as st
 
 from edge import documents
 from edge.ctl.failover import voters
@@ -132,3 +134,22 @@ def test_an_even_number_is_told_why_odd_is_better():
     """Four survive one loss, like three."""
     assert any("3 voters survive as many" in each for each in voters.remarks(4, 4))
     assert len(voters.remarks(3, 3)) == 1
+
+
+SOME = st.sets(st.sampled_from("abcdefghijklmnopqrst"), min_size=1, max_size=15)
+
+
+@given(SOME, SOME, SOME)
+def test_any_voters_are_reached_one_change_at_a_time(before, after, heard):
+    """Each version is one that devices take."""
+    for step in voters.steps(sorted(before), sorted(after), heard):
+        assert len(before ^ {*step}) == 1
+        assert 0 < len(step) <= voters.VOTERS_MAX
+        before = {*step}
+    assert before == after
+
+
+def test_silent_voters_go_first_and_come_last():
+    """Or the site would be without a majority on the way."""
+    found = voters.steps("abx", "acy", heard="abc")
+    assert [*map("".join, found)] == ["abxc", "abc", "abcy", "acy"]
