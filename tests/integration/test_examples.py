@@ -68,7 +68,8 @@ def test_production_gets_what_worked_in_staging(lab: Lab, tmp_path: Path) -> Non
     lab.edgectl("apply", "staging", "--timeout", "1s", "--exit-code", code=1)
     lab.edgectl("pin", "production", code=6)
     lab.edgectl("apply", "production", "--exit-code", code=0)
-    lab.edgectl("delete", "menu-staging")
+    for name in ("menu-staging", "menu"):
+        lab.edgectl("delete", name)
 
 
 def test_notes_are_copied_at_night_and_when_somebody_asks(lab: Lab) -> None:

@@ -12,6 +12,7 @@ from edge.ctl.output import toml
 from edge.documents import Deployment
 from edge.manifest import Draft, Manifest, reading, scalars
 from edge.manifest.fields import Place, Source, Table, converted
+from edge.registry import access
 
 NAME = "images.lock"
 IMAGES_MAX = 5000
@@ -71,4 +72,5 @@ def pinned(written: Manifest, pins: Pins) -> Manifest:
 def _tag(image: str) -> str:
     """Return an image's name with its tag, "" where it says a digest itself."""
     found = manifest.reference(image)
-    return "" if found.digest else f"{found.name}:{found.tag}"
+    repository = access.repository(found.registry, found.repository)
+    return "" if found.digest else f"{found.registry}/{repository}:{found.tag}"

@@ -1,15 +1,13 @@
 """Takes the images of a folder from what another one has running, once that works."""
 
-from functools import partial
 from pathlib import Path
 
-from edge import files
+from edge import files, names
 from edge.ctl.apply import fleet_file, folder, pins
 from edge.ctl.apply.folder import Folder
 from edge.ctl.apply.pins import Pins
 from edge.ctl.deploy import watch
 from edge.ctl.fleet.fleet import Fleet
-from edge.ctl.hub.answers import Stage
 from edge.ctl.output.exits import Ended, Exit, not_found
 from edge.documents import Deployment
 from edge.errors import ConfigError
@@ -41,17 +39,18 @@ def _proved(opened: Fleet, source: Folder, name: str) -> Deployment:
     if found is None or source.fleet.set not in {"", found.set}:
         where = f"fleet {opened.context.fleet!r}"
         raise not_found(f"{problem}: {source.path} was not applied to {where}")
-    # The replicas say how it is now; a rollout, whether it came to its end.
-    asks: list[watch.Ask[Stage]] = [watch.everywhere(opened.hub, name, found.workloads)]
-    if watch.is_staged(found):
-        asks.append(partial(opened.hub.stage, name))
-    if not all(_works(ask("", 0.0)[0], found.version) for ask in asks):
+    if not _works(opened, found):
         why = f"version {found.version} does not work everywhere"
         raise Ended(Exit.ROLLOUT_FAILED, f"{problem}: {why}; see `edgectl ps {name}`")
     return found
 
 
-def _works(stage: Stage | None, version: int) -> bool:
-    if stage is None or (stage.version, stage.phase) != (version, "done"):
+def _works(opened: Fleet, found: Deployment) -> bool:
+    """Return whether each workload runs, no replica is unwell, no rollout is open."""
+    now, _ = watch.everywhere(opened.hub, found.name, found.workloads)("", 0.0)
+    waves = opened.hub.stage(found.name)[0] if watch.is_staged(found) else now
+    if now is None or waves is None:
         return False
-    return any(each.proved for each in stage.units)
+    ran = {names.workload_of(each.slot) for each in now.units if each.proved}
+    is_done = all((e.version, e.phase) == (found.version, "done") for e in (now, waves))
+    return is_done and all(each.name in ran for each in found.workloads)

@@ -126,7 +126,8 @@ def one(found: Stock, meant: OfVolume) -> VolumeRow:
 
 def size(row: VolumeRow) -> str:
     """Return for people how large a volume is."""
-    return "not counted" if row.size is None else units.size(row.size)
+    said = "not counted" if row.size is None else units.size(row.size)
+    return f"{said}B" if said.isdecimal() else said
 
 
 def table(found: Stock) -> str:

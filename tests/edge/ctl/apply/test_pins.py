@@ -9,7 +9,7 @@ from edge.errors import ManifestError
 from tests.support import builders as a
 
 ONE, TWO = (f"sha256:{each * 64}" for each in "12")
-WEB = "r.example/web"
+WEB = "docker.io/library/web"
 
 
 def written(image):
@@ -24,8 +24,8 @@ def running(digest, tag="latest"):
 
 
 def test_a_tag_gets_the_digest_that_runs():
-    """By way of the file; no tag is ``latest``."""
-    found = pins.taken([written(WEB)], [running(ONE), running(TWO, "2")])
+    """By way of the file; a short name is the same image."""
+    found = pins.taken([written("docker.io/web")], [running(ONE), running(TWO, "2")])
     made = pins.pinned(written(WEB), pins.parse(pins.text(found)))
     assert manifest.images(made) == (f"{WEB}:latest@{ONE}",)
 
