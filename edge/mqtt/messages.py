@@ -25,6 +25,10 @@ class Question(Struct, frozen=True, omit_defaults=True):
             description="for a restored device: the start that it has to go on behind"
         ),
     ] = 0
+    schema: Annotated[
+        int, Meta(description="as at fleet/reads, which a broker may not have kept")
+    ] = 0
+    hub: Annotated[int, Meta(description="as at fleet/reads")] = 0
 
 
 class Versions(Struct, frozen=True):

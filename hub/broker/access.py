@@ -4,7 +4,7 @@
   takes it without a restart; then whoever is connected under a revoked name is evicted.
 - It is made from the database at each start and once a day, so that no crash between a
   revocation and its list leaves a device connected.
-- For a broker that is not ours the list is a file to copy there. Until it is there, a
+- For a broker that is not ours the list is at ``/v1/crl``. Until it has that, a
   revoked device that comes back is evicted whenever it says something.
 """
 
@@ -93,6 +93,8 @@ class Admission(Struct, kw_only=True):
         """Bring the list up to date and evict; return who could not be reached."""
         intruders, self.desk.agenda.intruders = self.desk.agenda.intruders, set()
         self.evicted -= intruders
+        for name in intruders:  # its machine of a cluster may lack the revocation
+            self.desk.agenda.publish_to_connected(name)
         async with self.desk.settled() as state:
             now = self.desk.clock()
             todo = [

@@ -82,10 +82,10 @@ class Link:
                 tasks.create_task(own.run())
                 await own.ready.wait()
             async with Broker(settings, rng=self.rng) as broker:
-                publisher = Publisher(self.desk, broker)
+                publisher = Publisher(self.desk, broker, is_own=own is not None)
                 calls = self._pass_calls(broker)
                 beside = self._beacons(), self._make_ready(broker), calls
-                for loop in (gate.run(), publisher.run(), *beside):
+                for loop in (gate.run(), publisher.run(), publisher.repeat(), *beside):
                     tasks.create_task(loop)
                 await broker.subscribe(*topics.for_hub(self._fleet))
                 await broker.subscribe(topics.telemetry(self._fleet), qos=0)
@@ -128,12 +128,15 @@ class Link:
     def _listen(self, own: Mosquitto | None) -> None:
         """Note since when devices are heard; the broker kept what was said meanwhile.
 
-        One that started with us had nobody connected.
+        One that started with us had nobody connected. Another's may have lost last
+        wills: who does not answer what is published now is away.
         """
         state, now = self.desk.state, self.desk.clock()
         is_other = own is not None and own.starts != self.starts
         if own is not None and is_other:
             self.starts, state.broker_since = own.starts, now
+        if own is None:
+            state.broker_since = now
         if is_other or math.isinf(state.listens_since):
             state.listens_since = now
             self.desk.agenda.to_decide.set()

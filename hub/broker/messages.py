@@ -17,10 +17,11 @@ from collections.abc import Iterable, Iterator, Mapping
 
 import msgspec
 
-from edge import topics
+from edge import envelope, topics
 from edge.api.alerts import Alerts
 from edge.documents import Assignment, Report, schemas
 from edge.model import Held
+from edge.mqtt.messages import Question
 from edge.names import FleetName, NodeName
 from hub.fleet.devices import Standing
 from hub.fleet.envelopes import COMMA, Kept, Shelf, fitting
@@ -59,6 +60,21 @@ def for_fleet(fleet: FleetName, shelf: Shelf, schema: int) -> tuple[Wanted, ...]
             rank=LAST,
         ),
     )
+
+
+def for_latecomer(
+    fleet: FleetName, node: NodeName, shelf: Shelf, schema: int
+) -> Iterator[tuple[str, bytes]]:
+    """Yield topic and message: what everyone reads, for one device alone.
+
+    At the fleet's topics, all devices would pay for each one that connects. The beacon
+    is left out: the next one comes by itself, to those who want it.
+    """
+    for kept in (shelf.newest_trust(TRUST_KEPT), _present(shelf, ["revocation"])):
+        if kept:
+            yield topics.desired(fleet, node), envelope.bundle(e.envelope for e in kept)
+    notice = Question(streams=(), schema=schema, hub=schemas.newest())
+    yield topics.wanted(fleet, node), msgspec.json.encode(notice)
 
 
 def for_dashboards(fleet: FleetName, alerts: Alerts, now: float) -> tuple[Wanted, ...]:
@@ -125,7 +141,8 @@ def with_ways_back(shelf: Shelf, found: Iterable[Kept]) -> Iterator[Kept]:
         yield from (before, kept) if before else (kept,)
 
 
-def _nothing(fleet: FleetName, name: NodeName) -> tuple[Wanted, ...]:
+def kept_for(fleet: FleetName, name: NodeName) -> tuple[str, ...]:
+    """Return the topics at which the broker keeps something of a device."""
     places = (
         topics.secrets,
         topics.plan,
@@ -134,7 +151,11 @@ def _nothing(fleet: FleetName, name: NodeName) -> tuple[Wanted, ...]:
         topics.report,
         topics.status,
     )
-    return tuple(Wanted(topic=place(fleet, name), rank=FIRST) for place in places)
+    return tuple(place(fleet, name) for place in places)
+
+
+def _nothing(fleet: FleetName, name: NodeName) -> tuple[Wanted, ...]:
+    return tuple(Wanted(topic=topic, rank=FIRST) for topic in kept_for(fleet, name))
 
 
 def _streams(device: str, assigned: list[str], report: Report | None) -> Iterable[str]:

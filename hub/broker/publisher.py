@@ -3,16 +3,22 @@
 The broker is a lossy cache. What it took is remembered while the connection lasts and
 forgotten with it: on every new connection all of it is published again, so a broker
 whose database was deleted is whole again as soon as it is reachable.
+
+Another's broker is trusted with less: a machine of a cluster may lack what the others
+keep, and a full queue drops messages. A device that connects there, or does not answer
+(`hub.broker.roll_call`), is sent all that it reads.
 """
 
 import asyncio
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from typing import Protocol
 
 from edge import __version__, topics
+from edge.documents import schemas
 from edge.mqtt.events import Delivery
 from edge.names import FleetName, NodeName
 from hub.broker import messages, site_messages
+from hub.broker.roll_call import RollCall
 from hub.broker.site_messages import Library
 from hub.fleet import devices, retained
 from hub.fleet.devices import Standing
@@ -27,6 +33,8 @@ from hub.store.state import State
 NODES_AT_ONCE = 200
 """Devices whose messages are made and sent together. After a start all are due: for
 3,000 of them at once the hub took 90 MB more, and kept it."""
+WORK = frozenset({"desired", "secrets", "plan"})
+LOOK_EVERY = 5.0  # seconds between looks at who has not answered
 
 
 class Outlet(Protocol):
@@ -41,13 +49,18 @@ class Outlet(Protocol):
 class Publisher:
     """The loop that publishes what `hub.intake.wakeups` says is due."""
 
-    def __init__(self, desk: Desk, outlet: Outlet) -> None:
+    def __init__(self, desk: Desk, outlet: Outlet, *, is_own: bool = True) -> None:
+        """``is_own`` says that the broker is the hub's own Mosquitto."""
         self.published: dict[str, tuple[str, ...]] = {}
         """Topic → digests of what was given there; absent is unknown."""
         self._passed: set[str] = set()
         """Topics of which the broker kept only the end."""
         self._desk = desk
         self._outlet = outlet
+        self._is_own = is_own
+        self._roll = RollCall()
+        self._schema = schemas.FIRST
+        """What all devices read, as the fleet was told last."""
 
     def start_over(self) -> None:
         """Publish everything again: the broker may have lost it all."""
@@ -60,6 +73,14 @@ class Publisher:
         while True:
             await self._desk.agenda.to_publish.wait()
             await self.publish_due()
+
+    async def repeat(self) -> None:
+        """Publish again for devices that do not answer, until cancelled."""
+        while not self._is_own:
+            await asyncio.sleep(LOOK_EVERY)
+            state, now = self._desk.state, self._desk.clock()
+            for node in self._roll.overdue(state.ledger.names, state.signals, now):
+                self._desk.agenda.publish_to_connected(node)
 
     async def publish_due(self) -> None:
         """Publish what is due now."""
@@ -74,8 +95,34 @@ class Publisher:
                     wanted += messages.for_dashboards(fleet, alerts, now)
                 wanted += tuple(self._for_home_assistant(state, part))
                 actions = retained.plan(wanted, self.published)
+                ahead = self._for_latecomers(state, part, due.connected)
+                self._roll.ask(self._answering(fleet, actions), now)
+            await asyncio.gather(*(self._pass(*each) for each in ahead))
             await asyncio.gather(*(self._perform(action) for action in actions))
         self._desk.agenda.published(due)
+
+    def _for_latecomers(
+        self, state: State, part: Due, connected: frozenset[str]
+    ) -> list[tuple[str, bytes]]:
+        """Return what those who connected may not have found at the fleet's topics."""
+        if self._is_own:
+            return []
+        if part.is_fleet_due:
+            self._schema = devices.common_schema(state.ledger, state.heard)
+        fleet = FleetName(state.ledger.fleet)
+        return [
+            each
+            for node in map(NodeName, part.nodes)
+            if node in connected
+            for each in messages.for_latecomer(fleet, node, state.shelf, self._schema)
+        ]
+
+    def _answering(self, fleet: FleetName, sent: Iterable[Action]) -> Iterator[str]:
+        """Yield the devices whose answer to these messages is worth waiting for."""
+        for action in () if self._is_own else sent:
+            node, leaf = topics.parse_node(fleet, action.topic) or ("", "")
+            if leaf == "wanted" or (leaf in WORK and isinstance(action, Publish)):
+                yield node
 
     def _for_home_assistant(self, state: State, due: Due) -> Iterator[Wanted]:
         """Yield what others read of the devices that are due."""
@@ -89,10 +136,10 @@ class Publisher:
                 )
 
     def _forget(self, name: FleetName, due: Due) -> None:
-        for node in due.unsure:
-            root = topics.report(name, NodeName(node)).removesuffix("report")
-            for topic in [each for each in self.published if each.startswith(root)]:
-                del self.published[topic]
+        unsure = due.unsure if self._is_own else due.unsure | due.connected
+        for each in map(NodeName, unsure):
+            for topic in (*messages.kept_for(name, each), topics.versions(name, each)):
+                self.published.pop(topic, None)
         for node in due.connected:
             topic = topics.plan(name, NodeName(node))
             if topic in self._passed:
@@ -106,9 +153,7 @@ class Publisher:
                 if not action.is_whole:
                     self._passed.add(action.topic)
                 for part in action.passing:
-                    sent = await self._outlet.publish(action.topic, part)
-                    self._count(action.topic, part)
-                    if sent is Delivery.OFFLINE:
+                    if await self._pass(action.topic, part) is Delivery.OFFLINE:
                         self.published.pop(action.topic, None)
                         return
             case Clear():
@@ -123,6 +168,11 @@ class Publisher:
             # Trying again changes nothing; the next connection does.
             problem = f"cannot publish {len(payload)} bytes: the broker refuses them"
             self._desk.tell("unpublished", action.topic, problem)
+
+    async def _pass(self, topic: str, payload: bytes) -> Delivery:
+        """Send what the broker does not keep."""
+        self._count(topic, payload)
+        return await self._outlet.publish(topic, payload)
 
     def _count(self, topic: str, payload: bytes) -> None:
         """Add to what a device costs."""

@@ -314,6 +314,8 @@ class Link(Struct, kw_only=True):
         elif message.topic == topics.wanted(self._fleet, self._name):
             self._asked = recovery.asked(message.payload)
             self.behind = max(self.behind, recovery.behind(message.payload))
+            if recovery.has_notice(message.payload):
+                self._reads = schemas.noticed(message.payload)
             self.told.set()
         elif message.topic == topics.reads(self._fleet):
             before, self._reads = self._reads, schemas.noticed(message.payload)

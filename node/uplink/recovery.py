@@ -34,6 +34,11 @@ def behind(payload: bytes) -> int:
     return number if 0 < number < JUMP_MAX else 0
 
 
+def has_notice(payload: bytes) -> bool:
+    """Return whether a question also says which schema numbers are read."""
+    return _read(payload).schema > 0
+
+
 def _read(payload: bytes) -> Question:
     try:
         return msgspec.json.decode(payload, type=Question)

@@ -2,9 +2,12 @@ from pathlib import Path
 
 import pytest
 
+from edge import envelope
+from edge.documents import schemas
 from edge.mqtt.events import Delivery
 from hub.broker import site_messages
 from hub.broker.publisher import Publisher
+from node.uplink import recovery
 from tests.support import builders, desks
 from tests.support.builders import Device, signed
 from tests.support.desks import Outlet
@@ -153,3 +156,27 @@ async def test_what_the_broker_did_not_keep_is_sent_to_who_connects_again(
         desk.agenda.publish_to_connected("n2")
         await publisher.publish_due()
         assert outlet.sent == [topic, topic]
+
+
+async def test_at_anothers_broker_who_connects_is_sent_all_that_it_reads(
+    folder: Path,
+) -> None:
+    """At its own topics: no other device pays for it."""
+    async with desks.open_desk(folder) as desk:
+        await desks.founded(desk, N1, N2)
+        desks.report(desk, N1)
+        await desks.post(desk, signed(builders.deployment()))
+        await desks.post(desk, signed(builders.revocation(devices=(N2.id,))))
+        outlet = Outlet()
+        publisher = Publisher(desk, outlet, is_own=False)
+        await publisher.publish_due()
+        outlet.sent, outlet.passed, outlet.retained = [], [], {}
+        desk.agenda.publish_to_connected("n1")
+        await publisher.publish_due()
+        assert all(each.startswith(f"{ROOT}/nodes/n1/") for each in outlet.sent)
+        assert kinds(outlet, "nodes/n1/desired") == ["Deployment", "Assignment"]
+        *bundles, notice = (payload for _, payload in outlet.passed)
+        first = [builders.opened(envelope.unbundle(each)[0])[0] for each in bundles]
+        assert [type(each).__name__ for each in first] == ["Trust", "Revocation"]
+        assert recovery.has_notice(notice)
+        assert schemas.noticed(notice).hub == schemas.newest()
