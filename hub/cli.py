@@ -83,12 +83,7 @@ def parser() -> argparse.ArgumentParser:
     run.set_defaults(command=_run)
     status = commands.add_parser("status", help="what this hub is, and who adopted it")
     status.set_defaults(command=_status)
-    broker = commands.add_parser(
-        "broker", help="write what a broker of your own needs to serve the fleet"
-    )
-    broker.add_argument("folder", type=Path, help="where to write it")
-    broker.add_argument("host", nargs="+", help="names or addresses it is reached by")
-    broker.set_defaults(command=_broker)
+    broker = _add_broker(commands)
     trial = commands.add_parser(
         "test-alert", help="send a trial to everybody whom alerts.toml names"
     )
@@ -119,6 +114,21 @@ def parser() -> argparse.ArgumentParser:
     for command in (*serving, uninstall):
         command.add_argument("-o", choices=("table", "json"), default="table", dest="o")
     return made
+
+
+def _add_broker(commands: Any) -> Any:  # noqa: ANN401
+    broker = commands.add_parser(
+        "broker", help="write what a broker of your own needs to serve the fleet"
+    )
+    broker.add_argument("folder", type=Path, help="where to write it")
+    told = "names or addresses it is reached by (default: that of --broker)"
+    # With "*", argparse takes no host that stands behind a flag.
+    broker.add_argument("host", nargs="+", help=told).required = False
+    products = ("mosquitto", "emqx", "vernemq", "hivemq", "ejabberd")
+    told = "write settings and rules for this product"
+    broker.add_argument("--for", dest="kind", choices=products, default="", help=told)
+    broker.set_defaults(command=_broker)
+    return broker
 
 
 def _add_install(commands: Any) -> tuple[argparse.ArgumentParser, ...]:  # noqa: ANN401
@@ -236,8 +246,7 @@ def _status(options: argparse.Namespace, chosen: Settings) -> int:
 
 
 def _broker(options: argparse.Namespace, chosen: Settings) -> int:
-    """Write certificate, revocation list and rules; Mosquitto can use the folder."""
-    from edge import files
+    """Write certificate, revocation list and rules for a broker."""
     from hub import daemon
     from hub.broker import export
     from hub.keys import identity
@@ -248,12 +257,15 @@ def _broker(options: argparse.Namespace, chosen: Settings) -> int:
     store = Store(chosen.state / daemon.DATABASE)
     try:
         me = identity.load(chosen.state)
-        written = export.broker(me, store, options.host, time.time())
+        at = settings.place_of(chosen.broker_url)
+        hosts = tuple(options.host or (at.host,))
+        wish = export.Export(
+            folder=options.folder, hosts=hosts, port=at.port, product=options.kind
+        )
+        written = export.broker(me, store, wish, time.time())
     finally:
         store.close()
-    for name, content in written.items():
-        files.write(options.folder / name, content)
-    print(f"wrote {', '.join(sorted(written))} to {options.folder}", file=sys.stderr)
+    print(export.write(options.folder, written), file=sys.stderr)
     return 0
 
 

@@ -1,29 +1,54 @@
 """What a broker that is not the hub's needs to serve the fleet.
 
 A certificate of the fleet's CA for its own key, the CA that devices' certificates come
-from, the revocation list, and the rules in Mosquitto's words. Another product needs the
-same rules in its own: a device reads ``fleet/…`` and its own ``nodes/<name>/…``, and
-writes only what docs/protocol.md says it writes.
+from, the revocation list, and rules and settings in the words of its product.
 
-The list ages: ``crl.pem`` in the hub's state folder is the one to copy from then on.
+The list ages: ``GET /v1/crl`` has the one to use from then on.
 """
 
-from collections.abc import Mapping, Sequence
+import re
+from collections.abc import Mapping
+from pathlib import Path
 
+from msgspec import Struct
+
+from edge import files
 from edge.errors import ConfigError
 from edge.names import FleetName
 from edge.tls import Validity
 from hub.broker import access, mosquitto_config
-from hub.broker.mosquitto_config import ACL, CA, CERTIFICATE, CRL, KEY
+from hub.broker.mosquitto_config import ACL, CA, CERTIFICATE, CONFIG, CRL, KEY
+from hub.broker.products import ejabberd, emqx, hivemq, mosquitto, vernemq
+from hub.broker.products.grants import Installation
 from hub.keys import authority, enrolment
 from hub.keys.identity import SERVER_FOR, Identity
 from hub.store import state, thread
 from hub.store.database import Store
 
+PRODUCTS = {
+    "mosquitto": mosquitto.texts,
+    "emqx": emqx.texts,
+    "vernemq": vernemq.texts,
+    "hivemq": hivemq.texts,
+    "ejabberd": ejabberd.texts,
+}
+EDITED = {CONFIG, emqx.CONFIG, vernemq.CONFIG, hivemq.CONFIG, ejabberd.CONFIG}
+"""Files of settings: one that is there is somebody's work, and stays."""
+PLAIN = re.compile(r"[A-Za-z0-9/._+-]+")
+"""A path that reads the same in the languages of all products."""
 
-def broker(
-    me: Identity, store: Store, hosts: Sequence[str], now: float
-) -> Mapping[str, bytes]:
+
+class Export(Struct, frozen=True, kw_only=True):
+    """Where to write, and for which broker."""
+
+    folder: Path
+    hosts: tuple[str, ...]
+    port: int
+    product: str = ""
+    """Empty: Mosquitto's rules, without settings."""
+
+
+def broker(me: Identity, store: Store, wish: Export, now: float) -> Mapping[str, bytes]:
     """Return the files by name; raise `ConfigError` for a hub nobody adopted."""
     known = state.restore(me.key.public, thread.read(store))
     if not known.is_adopted:
@@ -32,13 +57,36 @@ def broker(
     key = authority.generate_key()
     window = Validity(not_before=authority.EPOCH, not_after=now + SERVER_FOR)
     serials = enrolment.revoked_serials(known.issued, known.ledger, now)
-    rules = mosquitto_config.acl(
-        FleetName(known.ledger.fleet), access.viewers(known, now)
+    at = Installation(
+        fleet=FleetName(known.ledger.fleet),
+        folder=str(wish.folder.absolute()),
+        port=wish.port,
+        viewers=access.viewers(known, now),
     )
     return {
         CA: me.ca_pem,
         KEY: key,
-        CERTIFICATE: authority.issue_server(me.ca, list(hosts), key, window),
+        CERTIFICATE: authority.issue_server(me.ca, wish.hosts, key, window),
         CRL: authority.crl(me.ca, serials, now, number=int(now)),
-        ACL: rules.encode(),
+        **{name: text.encode() for name, text in texts(wish.product, at).items()},
     }
+
+
+def texts(product: str, at: Installation) -> Mapping[str, str]:
+    """Return rules and settings; raise `ConfigError` for a folder they cannot name."""
+    if not product:
+        return {ACL: mosquitto_config.acl(at.fleet, at.viewers)}
+    if not PLAIN.fullmatch(at.folder):
+        problem = f"cannot name the folder {at.folder!r} in a broker's settings"
+        raise ConfigError(f"{problem}: choose one of letters, digits and . _ + -")
+    return PRODUCTS[product](at)
+
+
+def write(folder: Path, made: Mapping[str, bytes]) -> str:
+    """Write the files, and return a sentence that says which."""
+    kept = [name for name in made if name in EDITED and (folder / name).exists()]
+    fresh = sorted(made.keys() - kept)
+    for name in fresh:
+        files.write(folder / name, made[name])
+    left = "".join(f"; left {name} as it is" for name in kept)
+    return f"wrote {', '.join(fresh)} to {folder}{left}"

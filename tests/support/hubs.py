@@ -83,12 +83,12 @@ class Site:
         assert done.returncode == 0, done.stderr
         return str(json.loads(done.stdout)["fingerprint"])
 
-    def start(self) -> None:
-        """Run the hub and wait until it answers."""
+    def start(self, *inside: str) -> None:
+        """Run the hub, by the command ``inside`` if any; wait until it answers."""
         words = ("run", "--state", str(self.state))
         with (self.folder / "hub.log").open("ab") as log:
             self.process = subprocess.Popen(
-                [sys.executable, "-m", "hub.cli", *words],
+                [*inside, sys.executable, "-m", "hub.cli", *words],
                 cwd=ROOT,
                 stdout=log,
                 stderr=log,

@@ -1,0 +1,1 @@
+"""Open this to change the servers of others that a lab runs: brokers, databases."""

@@ -1,0 +1,79 @@
+"""What ejabberd is told. It reads no revocation list, and ignores capital letters."""
+
+import json
+from collections.abc import Iterable, Mapping
+
+from hub.broker.mosquitto_config import CA, CERTIFICATE, KEY, Limits
+from hub.broker.products import grants
+from hub.broker.products.grants import Installation
+
+CONFIG, RULES = "ejabberd.yml", "tutti-rules.yml"
+SILENT_FOR = 8
+"""Seconds until a machine counts as lost; nobody logs in at the others meanwhile."""
+
+SETTINGS = """\
+hosts: [localhost]
+loglevel: warning
+net_ticktime: {silent_for}
+acme: {{auto: false}}
+ca_file: "{folder}/{ca}"
+c2s_cafile: "{folder}/{ca}"
+certfiles: ["{folder}/{certificate}", "{folder}/{key}"]
+include_config_file: "{folder}/{rules}"
+listen:
+  - module: mod_mqtt
+    ip: "{address}"
+    port: {port}
+    backlog: 1024
+    tls: true
+    tls_verify: true
+    max_payload_size: {limits.packet_max}
+    max_fsm_queue: {limits.queued_max}
+"""
+MODULE = """\
+modules:
+  mod_mqtt:
+    max_queue: {limits.queued_max}
+    match_retained_limit: {limits.queued_max}
+    max_topic_depth: 12
+    session_expiry: 1 hour
+    access_subscribe:
+{reads}
+    access_publish:
+{writes}
+"""
+
+
+def texts(at: Installation) -> Mapping[str, str]:
+    """Return its files by name."""
+    allowed = grants.of(at)
+    rules = MODULE.format(
+        limits=Limits(),
+        reads=_rules((topic, e.user) for e in allowed for topic in e.reads),
+        writes=_rules((topic, e.user) for e in allowed for topic in e.writes),
+    )
+    return {CONFIG: config(at.folder, at.port), RULES: rules}
+
+
+def config(folder: str, port: int, address: str = "::") -> str:
+    """Return the settings of one machine, which finds the rest in ``folder``."""
+    return SETTINGS.format(
+        folder=folder,
+        ca=CA,
+        certificate=CERTIFICATE,
+        key=KEY,
+        rules=RULES,
+        address=address,
+        port=port,
+        silent_for=SILENT_FOR,
+        limits=Limits(),
+    )
+
+
+def _rules(pairs: Iterable[tuple[str, str]]) -> str:
+    """Return a line for each topic, with all who may use it."""
+    users: dict[str, list[object]] = {}
+    for topic, user in pairs:
+        who = {"user": user.lower()} if user else "all"
+        users.setdefault(topic, []).append({"allow": who})
+    return "\n".join(f'      "{t}": {json.dumps(who)}' for t, who in users.items())

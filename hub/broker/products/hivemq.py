@@ -1,0 +1,142 @@
+"""What HiveMQ is told.
+
+It leaves all rules to extensions, so ours are the source of a small one, which works in
+every edition. A script compiles it, and puts the keys into the files that Java reads.
+"""
+
+from collections.abc import Iterator, Mapping
+
+from hub.broker.mosquitto_config import CA, CERTIFICATE, CRL, KEY, Limits
+from hub.broker.products import grants
+from hub.broker.products.grants import Installation
+
+CONFIG, RULES, SCRIPT = "config.xml", "Tutti.java", "install.sh"
+
+SETTINGS = """\
+<?xml version="1.0"?>
+<hivemq>
+  <listeners>
+    <tls-tcp-listener>
+      <port>{at.port}</port>
+      <bind-address>0.0.0.0</bind-address>
+      <tls>
+        <protocols><protocol>TLSv1.3</protocol></protocols>
+        <client-authentication-mode>REQUIRED</client-authentication-mode>
+        <keystore>
+          <path>{at.folder}/server.p12</path>
+          <password>no-secret</password>
+          <private-key-password>no-secret</private-key-password>
+        </keystore>
+        <truststore>
+          <path>{at.folder}/ca.p12</path>
+          <password>no-secret</password>
+        </truststore>
+      </tls>
+    </tls-tcp-listener>
+  </listeners>
+  <mqtt>
+    <queued-messages>
+      <max-queue-size>{limits.queued_max}</max-queue-size>
+    </queued-messages>
+    <packets><max-packet-size>{limits.packet_max}</max-packet-size></packets>
+  </mqtt>
+  <anonymous-usage-statistics><enabled>false</enabled></anonymous-usage-statistics>
+</hivemq>
+"""
+INSTALL = """\
+#!/bin/sh
+# Run as HiveMQ's account, with its folder: sh install.sh /opt/hivemq
+set -eu
+umask 077
+home=$(realpath "$1")
+into=$home/extensions/tutti
+cd {at.folder}
+openssl pkcs12 -export -in {certificate} -inkey {key} -out server.p12 \\
+    -passout pass:no-secret
+rm -f ca.p12
+keytool -importcert -noprompt -file {ca} -keystore ca.p12 -storepass no-secret
+javac -proc:none -cp "$home/bin/*" -d classes {rules}
+mkdir -p "$into" classes/META-INF/services
+echo tutti.Tutti >classes/META-INF/services/com.hivemq.extension.sdk.api.ExtensionMain
+jar cf "$into/tutti.jar" -C classes .
+cat >"$into/hivemq-extension.xml" <<END
+<hivemq-extension>
+  <id>tutti</id><name>Tutti</name><version>1</version><priority>10000</priority>
+</hivemq-extension>
+END
+"""
+EXTENSION = """\
+package tutti;
+
+import com.hivemq.extension.sdk.api.ExtensionMain;
+import com.hivemq.extension.sdk.api.auth.SimpleAuthenticator;
+import com.hivemq.extension.sdk.api.auth.parameter.*;
+import com.hivemq.extension.sdk.api.auth.parameter.TopicPermission.*;
+import com.hivemq.extension.sdk.api.packets.auth.*;
+import com.hivemq.extension.sdk.api.parameter.*;
+import com.hivemq.extension.sdk.api.services.Services;
+import com.hivemq.extension.sdk.api.services.builder.Builders;
+import java.io.FileInputStream;
+import java.security.cert.CertificateFactory;
+
+public class Tutti implements ExtensionMain, SimpleAuthenticator {
+  // Who ("" is everybody) may do what, and where.
+  static final String[][] RULES = {
+@RULES@  };
+
+  public void extensionStart(ExtensionStartInput in, ExtensionStartOutput out) {
+    Services.securityRegistry().setAuthenticatorProvider(client -> this);
+  }
+
+  public void extensionStop(ExtensionStopInput in, ExtensionStopOutput out) {}
+
+  public void onConnect(SimpleAuthInput in, SimpleAuthOutput out) {
+    String name = in.getClientInformation().getClientId();
+    if (!isCertified(in, name)) {
+      out.failAuthentication();
+      return;
+    }
+    var allowed = out.getDefaultPermissions();
+    for (String[] rule : RULES) {
+      if (rule[0].isEmpty() || rule[0].equals(name)) {
+        allowed.add(Builders.topicPermission().type(PermissionType.ALLOW)
+            .activity(MqttActivity.valueOf(rule[1]))
+            .topicFilter(rule[2].replace("%u", name)).build());
+      }
+    }
+    allowed.setDefaultBehaviour(DefaultAuthorizationBehaviour.DENY);
+    out.authenticateSuccessfully();
+  }
+
+  static boolean isCertified(SimpleAuthInput in, String name) {
+    try (var list = new FileInputStream("@CRL@")) {
+      var shown = in.getConnectionInformation().getClientTlsInformation()
+          .orElseThrow().getClientCertificate().orElseThrow();
+      var revoked = CertificateFactory.getInstance("X.509").generateCRL(list);
+      return shown.getSubjectX500Principal().getName().equals("CN=" + name)
+          && !revoked.isRevoked(shown);
+    } catch (Exception error) {
+      System.err.println("tutti: cannot check a certificate: " + error);
+      return false;
+    }
+  }
+}
+"""
+
+
+def texts(at: Installation) -> Mapping[str, str]:
+    """Return its files by name."""
+    source = EXTENSION.replace("@RULES@", "".join(_rules(at)))
+    script = INSTALL.format(at=at, ca=CA, certificate=CERTIFICATE, key=KEY, rules=RULES)
+    return {
+        CONFIG: SETTINGS.format(at=at, limits=Limits()),
+        RULES: source.replace("@CRL@", f"{at.folder}/{CRL}"),
+        SCRIPT: script,
+    }
+
+
+def _rules(at: Installation) -> Iterator[str]:
+    for each in grants.of(at):
+        for verb, topics in (("SUBSCRIBE", each.reads), ("PUBLISH", each.writes)):
+            for topic in topics:
+                yield f'    {{"{each.user}", "{verb}", "{topic}"}},\n'

@@ -1,0 +1,78 @@
+"""What VerneMQ is told, by its manual.
+
+A certificate alone logs nobody in there, and no setting ties a client id to a name: a
+few lines of Lua do both.
+"""
+
+from collections.abc import Iterator, Mapping
+
+from hub.broker.mosquitto_config import CA, CERTIFICATE, CRL, KEY, Limits
+from hub.broker.products import grants
+from hub.broker.products.grants import Installation
+
+CONFIG, RULES, SCRIPT = "tutti-vernemq.conf", "tutti.acl", "tutti.lua"
+
+SETTINGS = """\
+# Add this to vernemq.conf, and remove every listener.tcp and listener.ws from it:
+# where no certificate is asked for, anybody could call itself the hub.
+listener.ssl.tutti = 0.0.0.0:{at.port}
+listener.ssl.tutti.allowed_protocol_versions = 4,5
+listener.ssl.tutti.tls_version = tlsv1.3
+listener.ssl.tutti.cafile = {at.folder}/{ca}
+listener.ssl.tutti.certfile = {at.folder}/{certificate}
+listener.ssl.tutti.keyfile = {at.folder}/{key}
+listener.ssl.tutti.crlfile = {at.folder}/{crl}
+listener.ssl.tutti.require_certificate = on
+listener.ssl.tutti.use_identity_as_username = on
+listener.ssl.tutti.max_connections = {limits.connections_max}
+
+allow_anonymous = off
+plugins.vmq_passwd = off
+plugins.vmq_diversity = on
+vmq_diversity.tutti.file = {at.folder}/{script}
+plugins.vmq_acl = on
+vmq_acl.acl_file = {at.folder}/{rules}
+
+max_message_size = {limits.packet_max}
+max_online_messages = {limits.queued_max}
+max_offline_messages = {limits.queued_max}
+
+allow_register_during_netsplit = on
+allow_publish_during_netsplit = on
+allow_subscribe_during_netsplit = on
+allow_unsubscribe_during_netsplit = on
+"""
+LOGIN = """\
+-- TLS has checked the certificate, and the user name is the name in it.
+function is_itself(client)
+    return client.username ~= nil and client.username == client.client_id
+end
+
+auth_on_register = is_itself
+auth_on_register_m5 = is_itself
+hooks = {auth_on_register = is_itself, auth_on_register_m5 = is_itself}
+"""
+
+
+def texts(at: Installation) -> Mapping[str, str]:
+    """Return its files by name."""
+    told = SETTINGS.format(
+        at=at,
+        ca=CA,
+        certificate=CERTIFICATE,
+        key=KEY,
+        crl=CRL,
+        rules=RULES,
+        script=SCRIPT,
+        limits=Limits(),
+    )
+    return {CONFIG: told, RULES: "".join(_rules(at)), SCRIPT: LOGIN}
+
+
+def _rules(at: Installation) -> Iterator[str]:
+    for each in grants.of(at):
+        if each.user:
+            yield f"user {each.user}\n"
+        kind = "topic" if each.user else "pattern"
+        yield from (f"{kind} read {topic}\n" for topic in each.reads)
+        yield from (f"{kind} write {topic}\n" for topic in each.writes)

@@ -1,0 +1,44 @@
+import pytest
+from msgspec.structs import replace
+
+from edge.errors import ConfigError
+from edge.names import FleetName
+from hub import cli
+from hub.broker import export, mosquitto_config
+from hub.broker.products.grants import Installation
+
+AT = Installation(fleet=FleetName("shop"), folder="/etc/b", port=8899, viewers=("tv",))
+
+
+@pytest.mark.parametrize("product", export.PRODUCTS)
+def test_every_product_is_told_what_the_hubs_own_broker_is(product):
+    """A new topic is forgotten for none of them."""
+    told = "".join(export.texts(product, AT).values()).replace("${username}", "%u")
+    own = mosquitto_config.acl(AT.fleet, AT.viewers).splitlines()
+    words = [line.split()[-1].lower() for line in own if line]
+    assert [e for e in (*words, "8899", "/etc/b/") if e not in told.lower()] == []
+
+
+@pytest.mark.parametrize("product", export.PRODUCTS)
+@pytest.mark.parametrize("hosts", [[], ["a", "b"]])
+def test_the_command_takes_every_product_with_hosts_or_without(product, hosts):
+    """Also behind a flag."""
+    options = cli.parser().parse_args(["broker", "f", "--for", product, *hosts])
+    assert (options.kind, options.host or []) == (product, hosts)
+
+
+def test_a_folder_that_would_need_quoting_is_refused():
+    """Unless no file names it."""
+    odd = replace(AT, folder='/a "b')
+    assert set(export.texts("", odd)) == {"acl"}
+    with pytest.raises(ConfigError, match="choose one of letters"):
+        export.texts("emqx", odd)
+
+
+def test_settings_that_are_there_stay_and_rules_do_not(tmp_path):
+    """Somebody may have added to them."""
+    for content in (b"first", b"second"):
+        said = export.write(tmp_path, {"mosquitto.conf": content, "acl": content})
+    assert (tmp_path / "mosquitto.conf").read_bytes() == b"first"
+    assert (tmp_path / "acl").read_bytes() == b"second"
+    assert "left mosquitto.conf" in said
