@@ -79,7 +79,9 @@ class Listening(Struct, frozen=True, kw_only=True):
             except StoreError as error:
                 self.says(str(error))
                 await asyncio.sleep(LOOK_EVERY)
-        if not is_whole:
+        if is_whole:
+            self.says("")
+        else:
             self.inbox.close(number, is_done=False)
             self.says(f"a message had more than {MESSAGE_MAX // 1024} KiB: set aside")
         self.came()

@@ -28,7 +28,7 @@ from edge.runs import schedule
 from node.containers.config.run_mounts import HANDED_MAX
 from node.containers.replica import Attempt, Container
 from node.runs import notes
-from node.runs.record import JobRecord, Past, RunState
+from node.runs.record import NUMBER_DIGITS, JobRecord, Past, RunState
 from node.runs.workflow import StepState
 
 FIRST_PAUSE, LONGEST_PAUSE = 10.0, 600.0
@@ -168,6 +168,12 @@ def _name_of_letter(job: Job, number: int) -> str:
     return f"{job.name}@m{number}"
 
 
+def letter_of(name: str) -> int:
+    """Return the number of the message that a run is for, 0 for another cause."""
+    number = name.partition("@m")[2]
+    return int(number) if number.isdecimal() and len(number) <= NUMBER_DIGITS else 0
+
+
 def next_letter_at(record: JobRecord, now: JobMoment) -> float:
     """Return when the next message may have its run, in seconds since boot."""
     last = record.runs[-1] if record.runs else None
@@ -233,6 +239,8 @@ class _Course(Struct, kw_only=True):
         found = notes.read(self.job.note or "")
         if found is None or not found.run.startswith(f"{self.job.name}@"):
             return
+        if letter_of(found.run):
+            return  # a message stays on its device: ours of that number is another
         known = next((e for e in self.record.runs if e.name == found.run), None)
         if known is not None and known.attempts >= found.attempts:
             return

@@ -11,12 +11,12 @@ from msgspec import Struct
 from edge import files
 from edge.errors import StoreError
 from edge.model import MESSAGE_MAX
+from node.runs.record import NUMBER_DIGITS
 
 WAITING_MAX, BYTES_MAX = 1_000, 16 * 1024 * 1024
 """Messages, and bytes of all, that wait; then the sender keeps the others."""
 FAILED_MAX = 100
 FAILED = "failed"
-NUMBER_DIGITS = 12
 
 
 class Letter(Struct, frozen=True, kw_only=True):
@@ -31,15 +31,15 @@ class Letter(Struct, frozen=True, kw_only=True):
 class Inbox:
     """The messages of one function, oldest first."""
 
-    def __init__(self, folder: Path) -> None:
-        """Take up what is there."""
+    def __init__(self, folder: Path, *, after: int = 0) -> None:
+        """Take up what is there; numbers up to ``after`` had their runs already."""
         self._folder = folder
         self._failed = folder / FAILED
         files.sweep(folder)
         names = (each.name for each in folder.glob("[0-9]*"))
         self._waiting = {int(e): (folder / e).stat().st_size for e in sorted(names)}
         failed = (int(each.name) for each in self._failed.glob("[0-9]*"))
-        self._last = max((*self._waiting, *failed), default=0)
+        self._last = max((after, *self._waiting, *failed))
 
     @property
     def first(self) -> int:
@@ -52,11 +52,11 @@ class Inbox:
         size = sum(self._waiting.values())
         return len(self._waiting) >= WAITING_MAX or size >= BYTES_MAX
 
-    def put(self, topic: str, payload: bytes, *, after: int = 0) -> int:
-        """Keep a message and return its number, above ``after``; raise `StoreError`."""
+    def put(self, topic: str, payload: bytes) -> int:
+        """Keep a message and return its number; raise `StoreError`."""
         if self.is_full:
             raise StoreError(f"cannot take more messages: {len(self._waiting)} wait")
-        number = max(self._last, after) + 1
+        number = self._last + 1
         content = topic.encode() + b"\n" + payload
         files.write(self._path(number), content)
         self._last = number

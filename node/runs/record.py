@@ -16,6 +16,8 @@ RunState = Literal["due", "running", "done", "failed", "interrupted"]
 OPEN = frozenset({"due", "running"})
 KEPT = 20
 """Runs of each job."""
+NUMBER_DIGITS = 12
+"""Of the number of a message."""
 RECORD_MAX = 256 * 1024
 """Bytes; a record has about 4 KiB."""
 

@@ -154,8 +154,8 @@ class Runs(Struct, kw_only=True):
 
     def message_of(self, slot: Slot, name: str) -> Message:
         """Return what a run was for; raise `ConfigError` where that is gone."""
-        run = self.run(slot, name)
-        letter = self.inbox(slot).read(run.letter) if run and run.letter else None
+        number = course.letter_of(name)  # more messages are kept than runs
+        letter = self.inbox(slot).read(number) if number else None
         if letter is None:
             raise ConfigError(f"cannot run {name} again: its message is not kept here")
         return Message(topic=letter.topic, payload=letter.payload)
@@ -199,7 +199,9 @@ class Runs(Struct, kw_only=True):
     def inbox(self, slot: Slot) -> Inbox:
         """Return the messages that wait for a function."""
         if slot not in self._inboxes:
-            self._inboxes[slot] = Inbox(self.folder / INBOXES / _file(slot))
+            # A message with the number of a run that is over would pass for done.
+            last = max((each.letter for each in self._record(slot).runs), default=0)
+            self._inboxes[slot] = Inbox(self.folder / INBOXES / _file(slot), after=last)
         return self._inboxes[slot]
 
     def _letter(self, replica: Replica) -> int:

@@ -1,12 +1,13 @@
 """The records of jobs on a disk that may be full or damaged."""
 
 import pytest
+from msgspec.structs import replace
 
 from edge.errors import ConfigError, StoreError
 from edge.model import Run
 from node.containers.replica import Message
 from node.runs.runs import Runs
-from tests.support.replicas import a_replica, a_workload
+from tests.support.replicas import a_container, a_replica, a_workload, exited
 
 WALL, SLOT = 1_800_000_000.0, "web/web.1"
 
@@ -117,3 +118,36 @@ def test_what_runs_for_ever_is_left_as_it_is(runs, tmp_path):
     wanted = a_replica()
     assert runs.turn([wanted], (), frozenset(), {}) == (wanted,)
     assert not (tmp_path / "runs").exists()
+
+
+def finish(runs: Runs, due, code: int = 0) -> None:
+    """Have what is due started, and seen to end."""
+    runs.begin(SLOT, 1)
+    ended = replace(exited(a_container(due)), attempt=due.attempt, exit_code=code)
+    for _ in range(2):
+        runs.turn([due], [ended], frozenset(), {})
+
+
+def test_a_message_after_a_restart_does_not_pass_for_an_older_one(runs):
+    """Though the inbox was empty, and so knew no number."""
+    runs.inbox(SLOT).put("", b"one")
+    finish(runs, look(runs, Run(http=8095)))
+    assert not runs.inbox(SLOT).first
+    again = replace(runs, _inboxes={}, _records={}, clock=lambda: 2000.0)
+    again.inbox(SLOT).put("", b"two")
+    assert look(again, Run(http=8095)).message.payload == b"two"
+
+
+def test_a_failed_message_is_found_when_its_run_is_forgotten(runs):
+    """A hundred of them are kept, and twenty runs."""
+    runs.inbox(SLOT).close(runs.inbox(SLOT).put("", b"one"), is_done=False)
+    assert runs.message_of(SLOT, "web/web@m1").payload == b"one"
+
+
+def test_the_messages_of_another_device_are_not_ours(runs):
+    """Each counts from 1, and the voters know only the number."""
+    runs.inbox(SLOT).put("", b"ours")
+    strict = a_workload(run=Run(http=8095), failover="strict")
+    wanted = a_replica(workload=strict, note="web/web@m1#1!")
+    (found,) = runs.turn([wanted], (), frozenset(), {})
+    assert found.message.payload == b"ours"
