@@ -188,6 +188,7 @@ class _Daemon:
                     self.calls.run(self.link),
                     self.work.run(),
                     self.work.storage.run(),
+                    self.work.runs.outputs.run(self.bell.plan),
                     self.neighbourhood.run(self.link),
                     self.traffic.run(),
                     self.functions.run(),

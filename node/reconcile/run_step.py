@@ -78,7 +78,7 @@ def _stop(case: Case, stand: Stand) -> tuple[Action, ...]:
     current, reason = case.current, stand.stops or case.excess
     if current is None or not current.is_running or not reason:
         return ()
-    is_immediate = bool(case.excess)
+    is_immediate = stand.is_immediate or bool(case.excess)
     return (
         Stop(
             slot=current.slot,

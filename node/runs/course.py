@@ -42,6 +42,7 @@ PACE = 0.5
 """Seconds between the end of a message's run and the next one."""
 OVER = frozenset({"exited", "stopped"})
 INTERRUPTED = "interrupted"
+TOO_MUCH = f"it handed on more than {HANDED_MAX // MIB} MiB: write that into a volume"
 
 
 class Job(Struct, frozen=True, kw_only=True):
@@ -95,7 +96,7 @@ class JobMoment(Struct, frozen=True, kw_only=True):
     problem: str = ""
     """Why it could not be started."""
     handed: int = 0
-    """Bytes that its last attempt handed on."""
+    """Bytes that its last attempt handed on, so far."""
 
 
 class News(Struct, frozen=True, kw_only=True):
@@ -286,7 +287,9 @@ class _Course(Struct, kw_only=True):
             self._fail(run, INTERRUPTED)
         elif container.is_running:
             is_late = self.now.since_boot >= run.since + self.job.run.timeout
-            if is_late and not run.reason:
+            if self.now.handed > HANDED_MAX:
+                self.record = self.record.having(replace(run, reason=TOO_MUCH))
+            elif is_late and not run.reason:
                 why = f"not done within {self.job.run.timeout:g} s"
                 self.record = self.record.having(replace(run, reason=why))
         elif not container.is_lost or self.now.gone_for >= LOST_AFTER:
@@ -353,9 +356,7 @@ class _Course(Struct, kw_only=True):
             lasted = max(0, container.exited_at - container.started_at)
             run = replace(run, code=code, took=float(lasted))
             if self.now.handed > HANDED_MAX and not run.reason:
-                most = f"{HANDED_MAX // MIB} MiB"
-                why = f"it handed on more than {most}: write that into a volume"
-                run = replace(run, reason=why)
+                run = replace(run, reason=TOO_MUCH)
             if code == 0 and not run.reason:
                 self._finish(run)
                 return

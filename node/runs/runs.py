@@ -26,6 +26,7 @@ from node.device import checksum
 from node.runs import clock, course, notes, record
 from node.runs.course import Job, JobMoment
 from node.runs.inbox import Inbox
+from node.runs.outputs import Outputs
 from node.runs.record import RECORD_MAX, JobRecord, Past
 from node.runs.stand import Stand, stand
 from node.runs.workflow import Workflow
@@ -75,6 +76,7 @@ class Runs(Struct, kw_only=True):
     """Why no message can come to a function."""
     stands: dict[str, Stand] = field(default_factory=dict)
     """By slot, as of the last turn."""
+    outputs: Outputs = field(default_factory=Outputs)
     _jobs: dict[Slot, Job] = field(default_factory=dict)
     _records: dict[Slot, JobRecord] = field(default_factory=dict)
     _inboxes: dict[Slot, Inbox] = field(default_factory=dict)
@@ -113,6 +115,7 @@ class Runs(Struct, kw_only=True):
             if slot in self._refused:
                 now = replace(now, wake_at=moment.since_boot + DISK_AGAIN)
             self.stands[slot] = now
+        self.outputs.watch(filter(None, map(self._output, self._jobs)))
         return tuple(self._due(each) if each.slot in jobs else each for each in found)
 
     def begin(self, slot: Slot, version: int) -> None:
@@ -251,6 +254,10 @@ class Runs(Struct, kw_only=True):
         before = self._record(slot)
         found = course.turn(before, job, moment)
         if found.record != before:
+            is_running = moment.container is not None and moment.container.is_running
+            if moment.handed > run_mounts.HANDED_MAX and not is_running:
+                # First, as the record may need the room.
+                self.outputs.discard(self._output(slot), moment.handed)
             try:
                 self._write(slot, found.record)
             except StoreError as error:
@@ -291,19 +298,29 @@ class Runs(Struct, kw_only=True):
             ),
             default=None,
         )
-        now = self.now()
+        is_running = container is not None and container.is_running
+        now = replace(self.now(), handed=self._handed(slot, is_running=is_running))
         if container is None or not container.is_lost:
             self._gone.pop(slot, None)
-            is_over = container is not None and container.has_ended
-            handed = self._handed(slot, open_run) if open_run and is_over else 0
-            return replace(now, container=container, handed=handed)
+            return replace(now, container=container)
         gone_at = self._gone.setdefault(slot, now.since_boot)
         return replace(now, container=container, gone_for=now.since_boot - gone_at)
 
-    def _handed(self, slot: Slot, run: Past) -> int:
+    def _handed(self, slot: Slot, *, is_running: bool) -> int:
+        """Return the bytes that the attempt which was begun has handed on."""
+        folder = self._output(slot)
+        counted = self.outputs.sizes.get(folder, 0)
+        if is_running or not folder or counted > run_mounts.HANDED_MAX:
+            return counted
+        return run_files.size(folder)
+
+    def _output(self, slot: Slot) -> str:
+        """Return the folder that a job writes to, "" while no attempt is begun."""
+        run = self._record(slot).open
+        if run is None or run.state != "running":
+            return ""
         deployment, _, name = self._jobs[slot].name.partition("/")
-        place = run_mounts.folder(self.handed, deployment, run.name)
-        return run_files.size(f"{place}/{name}")
+        return f"{run_mounts.folder(self.handed, deployment, run.name)}/{name}"
 
     def now(self) -> JobMoment:
         """Return the time, and whether the clock may be believed."""

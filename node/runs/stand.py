@@ -4,6 +4,7 @@ from msgspec import Struct
 
 from edge.model import ReplicaState
 from edge.runs import schedule
+from node.containers.config.run_mounts import HANDED_MAX
 from node.containers.replica import Attempt
 from node.runs import course
 from node.runs.course import Job, JobMoment
@@ -28,6 +29,8 @@ class Stand(Struct, frozen=True, kw_only=True):
     """Whether its start is on disk: then nobody starts it once more."""
     stops: str = ""
     """Why it has to be stopped, "" if it may go on."""
+    is_immediate: bool = False
+    """Whether it gets no time to end by itself then."""
     state: ReplicaState = "ready"
     """What is said where nothing is to be started or fetched."""
     is_healthy: bool = False
@@ -58,6 +61,7 @@ def stand(record: JobRecord, job: Job, now: JobMoment) -> Stand:
     tries = f"attempt {run.attempts} of {job.run.retries + 1}"
     if run.state == "running":
         is_gone = now.container is None or not now.container.is_running
+        is_flooding = now.handed > HANDED_MAX  # also where a full disk takes no record
         is_unheard = job.is_strict and job.note is None
         if is_gone and not is_unheard:
             wakes.append(now.since_boot + LOOK_AGAIN)
@@ -66,7 +70,8 @@ def stand(record: JobRecord, job: Job, now: JobMoment) -> Stand:
         return Stand(
             attempt=attempt,
             is_begun=True,
-            stops=run.reason,
+            stops=course.TOO_MUCH if is_flooding else run.reason,
+            is_immediate=is_flooding,
             state="running",
             is_healthy=not job.is_once,
             reason=tries if run.attempts > 1 else "",

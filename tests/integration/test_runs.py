@@ -59,6 +59,16 @@ def test_a_job_that_fails_is_tried_as_often_as_it_may(lab: Lab) -> None:
     lab.edgectl("delete", "fails")
 
 
+def test_a_job_that_floods_its_output_is_stopped_while_it_writes(lab: Lab) -> None:
+    """It would never end by itself, and what it wrote is gone."""
+    flood = "busybox dd if=/dev/zero of=/run/edge/out/flood.bin bs=1M count=100"
+    path = job(lab, "flood", f"trap '' TERM; {flood}; busybox sleep 1000")
+    said = lab.edgectl("deploy", "--timeout", "60s", path, code=6).stderr
+    assert "it handed on more than 64 MiB" in said, said
+    assert not list(lab.state.rglob("flood.bin"))
+    lab.edgectl("delete", "flood")
+
+
 def test_a_job_runs_by_the_clock(lab: Lab) -> None:
     """A deploy waits for its image only, and every minute is one run."""
     path = job(lab, "clock", 'echo "$EDGE_RUN"', 'run = { at = "* * * * *" }')

@@ -4,7 +4,7 @@ from edge.names import Slot
 from edge.sim.device.disk import Disk
 from node.runs import record
 from node.runs.course import JobMoment
-from node.runs.record import JobRecord, Past
+from node.runs.record import JobRecord
 from node.runs.runs import Runs
 
 FOLDER = "runs/"
@@ -21,7 +21,7 @@ class SimRuns(Runs, kw_only=True):
         has_clock = wall >= self.floor()
         return JobMoment(wall=wall, since_boot=self.clock(), has_clock=has_clock)
 
-    def _handed(self, slot: Slot, run: Past) -> int:  # noqa: ARG002 - as the real one
+    def _handed(self, slot: Slot, *, is_running: bool) -> int:  # noqa: ARG002 - as the real one
         return 0
 
     def _sweep(self, deployment: str) -> None:

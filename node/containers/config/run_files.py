@@ -12,7 +12,7 @@ from node.containers.replica import Replica
 
 ANSWER, ANSWER_MAX = "answer", 16 * 1024 * 1024
 BLOCK = 4096
-"""Bytes that the smallest file takes on a disk."""
+"""Bytes that the smallest file takes on a disk: a million are no small thing."""
 MESSAGE, READABLE = "message", 0o644
 ANYBODY = 0o1777
 """A program may run as any user."""
@@ -57,11 +57,10 @@ def size(path: str) -> int:
             for each in entries:
                 if each.is_dir(follow_symlinks=False):
                     left.append(each.path)
-                else:
-                    here = each.stat(follow_symlinks=False).st_size
-                    found += max(
-                        here, BLOCK
-                    )  # a million empty files are no small thing
+                with suppress(OSError):  # its program may have removed it just now
+                    found += max(each.stat(follow_symlinks=False).st_size, BLOCK)
+                if found > HANDED_MAX:
+                    break
     return found
 
 

@@ -1,5 +1,7 @@
 """The records of jobs on a disk that may be full or damaged."""
 
+from pathlib import Path
+
 import pytest
 from msgspec.structs import replace
 
@@ -120,10 +122,10 @@ def test_what_runs_for_ever_is_left_as_it_is(runs, tmp_path):
     assert not (tmp_path / "runs").exists()
 
 
-def finish(runs: Runs, due, code: int = 0) -> None:
+def finish(runs: Runs, due) -> None:
     """Have what is due started, and seen to end."""
     runs.begin(SLOT, 1)
-    ended = replace(exited(a_container(due)), attempt=due.attempt, exit_code=code)
+    ended = exited(a_container(due), 0, attempt=due.attempt, started_at=1, exited_at=2)
     for _ in range(2):
         runs.turn([due], [ended], frozenset(), {})
 
@@ -151,3 +153,21 @@ def test_the_messages_of_another_device_are_not_ours(runs):
     wanted = a_replica(workload=strict, note="web/web@m1#1!")
     (found,) = runs.turn([wanted], (), frozenset(), {})
     assert found.message.payload == b"ours"
+
+
+def test_a_job_that_floods_its_output_is_killed_and_the_room_given_back(runs):
+    """It has failed, also if it got to end with 0."""
+    due = look(runs)
+    runs.begin(SLOT, 1)
+    running = replace(a_container(due), attempt=due.attempt)
+    runs.turn([due], [running], frozenset(), {})
+    (folder,) = map(Path, runs.outputs.sizes)
+    folder.mkdir(parents=True)
+    with (folder / "dump").open("wb") as file:
+        file.truncate(2**30)
+    assert runs.outputs.count()
+    runs.turn([due], [running], frozenset(), {})
+    assert runs.stands[SLOT].is_immediate
+    finish(runs, due)
+    assert "more than 64 MiB" in runs.stands[SLOT].reason
+    assert not folder.exists()
