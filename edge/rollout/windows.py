@@ -125,18 +125,21 @@ def _openings(opens: str, zone: str, day: date) -> tuple[float, ...]:
     )
 
 
-@lru_cache(maxsize=64)
 def zone_of(name: str) -> tzinfo | None:
     """Return a zone of the database at hand, None for one that it has not."""
-    if name == "UTC":
-        return UTC
-    from zoneinfo import ZoneInfo  # noqa: PLC0415 - few rollouts have a window
-
     try:
-        return ZoneInfo(name)
+        return UTC if name == "UTC" else _zone(name)
     except (KeyError, ValueError, OSError):
         # Not there; not a name; a folder of the database.
         return None
+
+
+@lru_cache(maxsize=64)
+def _zone(name: str) -> tzinfo:
+    """Return a zone; one that is missing is asked for again, it may be installed."""
+    from zoneinfo import ZoneInfo  # noqa: PLC0415 - few rollouts have a window
+
+    return ZoneInfo(name)
 
 
 def _date(at: float, zone: tzinfo) -> date:

@@ -3,6 +3,7 @@
 from msgspec import Struct
 
 from edge.model import ReplicaState
+from edge.rollout import windows
 from edge.runs import schedule
 from node.containers.config.run_mounts import HANDED_MAX
 from node.containers.replica import Attempt
@@ -102,6 +103,9 @@ def _due_in(job: Job, now: JobMoment) -> float | None:
 
 def _idle(record: JobRecord, job: Job, now: JobMoment, due_in: float | None) -> Said:
     """Return what is said of a job while none of its runs is open."""
+    if job.run.at and not windows.is_zone(job.run.zone):
+        problem = f"this device does not know the zone {job.run.zone}"
+        return "failed", False, f"{problem}: update its tzdata, or write another zone"
     last = _last(record, job)
     if found := _waiting(record, job, now):
         return found

@@ -103,3 +103,10 @@ def test_moments_are_written_in_utc():
     assert schedule.written(two) == "2026-12-18T01:00Z"
     assert schedule.written(two + 5, exactly=True) == "2026-12-18T01:00:05Z"
     assert schedule.local(two, "Europe/Berlin") == "2026-12-18 02:00"
+
+
+def test_a_zone_that_was_abolished_is_refused_and_never_due():
+    """No other zone's time is guessed for it."""
+    run = Run(at="0 2 * * *", zone="US/Pacific-New")
+    assert "knows the zone 'US/Pacific-New'" in schedule.problem(run)
+    assert schedule.due(run, 1.0, 1e9, "n1") == schedule.Due(handled=1.0)

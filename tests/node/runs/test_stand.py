@@ -93,3 +93,10 @@ def test_nobody_is_woken_for_what_others_have_to_do():
     assert stand(JobRecord(runs=(late,)), ONCE, seen).wake_at is None
     unheard = replace(ONCE, is_strict=True)
     assert of(unheard, past(state="running")).wake_at is None
+
+
+def test_a_zone_that_the_device_lacks_is_a_failure():
+    """The operator's machine may still know it; here the job would never be due."""
+    found = of(replace(DAILY, run=Run(at="0 2 * * *", zone="US/Pacific-New")))
+    assert (found.state, found.is_healthy) == ("failed", False)
+    assert "does not know the zone US/Pacific-New" in found.reason
