@@ -119,19 +119,21 @@ def fault(workloads: Mapping[str, Workload], *, is_together: bool) -> Fault | No
 def _unmatched(workloads: Mapping[str, Workload], ended: list[str]) -> Fault | None:
     """Return a step whose jobs never meet in one run."""
     for name, own in workloads.items():
-        first = {_first(each.workload, workloads, ended) for each in jobs(own, ended)}
-        runs = [workloads[each].run for each in first]
-        if len(first) > 1 and not all(run and run.is_once for run in runs):
-            both = " and ".join(sorted(first))
+        leads = {first(each.workload, workloads) for each in jobs(own, ended)}
+        runs = [workloads[each].run for each in leads]
+        if len(leads) > 1 and not all(run and run.is_once for run in runs):
+            both = " and ".join(sorted(leads))
             problem = f"cannot wait for two runs at once: {both} are started apart"
             return Fault(name, 0, f"{problem}; have one of them need the other")
     return None
 
 
-def _first(name: str, workloads: Mapping[str, Workload], ended: list[str]) -> str:
+def first(name: str, workloads: Mapping[str, Workload]) -> str:
     """Return the job that begins the run of another one."""
-    while before := jobs(workloads[name], ended):
+    left = {other for other, each in workloads.items() if each.run is not None}
+    while before := jobs(workloads[name], left):
         name = before[0].workload
+        left.remove(name)  # a circle ends, too
     return name
 
 

@@ -53,7 +53,7 @@ def test_a_job_that_fails_is_tried_as_often_as_it_may(lab: Lab) -> None:
     path = job(lab, "fails", program, more)
     said = lab.edgectl("deploy", "--timeout", "60s", path, code=6).stderr
     assert "ended with exit code 3" in said, said
-    wait(lambda: "try 2" in lab.edgectl("logs", "fails").stdout, "its last words")
+    assert "try 2" in said, said
     (row,) = lab.rows("ps", "fails")
     assert row["state"] == "failed"
     lab.edgectl("delete", "fails")

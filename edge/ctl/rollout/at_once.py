@@ -16,6 +16,7 @@ from edge.ctl.hub.answers import Stage, Unit
 from edge.ctl.output import units
 from edge.model import WELL, Workload
 from edge.names import workload_of
+from edge.runs import needs
 
 RESTARTS_MAX = 6
 """Restarts of one version before it counts as failed though its device does not say so.
@@ -25,8 +26,11 @@ That says it after three, and gets some time to read the last lines."""
 def stage(status: Status, workloads: Sequence[Workload]) -> Stage:
     """Return where the newest version stands, with a unit for each replica it wants."""
     failing = {(each.slot, each.node): each for each in status.failures}
+    jobs = _awaited(workloads)
     found = tuple(
-        _unit(row, status.version, failing) for row in status.replicas if row.wanted
+        _unit(row, status.version, failing, is_job=row.workload in jobs)
+        for row in status.replicas
+        if row.wanted
     )
     # What has no device is explained by the hub, and nobody waits for it.
     is_up = all(each.proved for each in found if each.node)
@@ -41,14 +45,27 @@ def stage(status: Status, workloads: Sequence[Workload]) -> Stage:
     )
 
 
+def _awaited(workloads: Sequence[Workload]) -> set[str]:
+    """Return the jobs whose end a deploy waits for."""
+    known = {each.name: each for each in workloads}
+    causes = {e.name: known[needs.first(e.name, known)].run for e in workloads if e.run}
+    return {name for name, cause in causes.items() if cause and cause.is_once}
+
+
 def _unit(
-    row: ReplicaRow, version: int, failing: Mapping[tuple[str, str], FailureRow]
+    row: ReplicaRow,
+    version: int,
+    failing: Mapping[tuple[str, str], FailureRow],
+    *,
+    is_job: bool,
 ) -> Unit:
     """A replica without a health check is healthy while it runs: its node says so."""
     is_up = row.revision == version and row.state in WELL and row.healthy
     is_tried = row.revision == row.wanted == version and row.node != ""
     failure = None if row.healthy else failing.get((row.slot, row.node))
     is_worn = row.restarts >= RESTARTS_MAX and not row.healthy
+    # Of a job, the failure with its last lines follows the state in a moment.
+    is_refused = row.state == "failed" and not is_job
     reason = (failure.reason if failure else "") or row.reason
     return Unit(
         slot=row.slot,
@@ -60,7 +77,7 @@ def _unit(
         state=row.state,
         healthy=is_up,
         proved=is_up,
-        bad=is_tried and (row.state == "failed" or is_worn or failure is not None),
+        bad=is_tried and (is_refused or is_worn or failure is not None),
         reason=units.restarted(reason, row.restarts) if not is_up else "",
         log=failure.log if failure else None,
     )

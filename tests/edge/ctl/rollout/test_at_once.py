@@ -7,6 +7,7 @@ from edge.api.deployments import Expected, FailureRow, Status, UnplacedRow
 from edge.api.nodes import ReplicaRow
 from edge.ctl.rollout import at_once, outcome, rollout_text
 from edge.ctl.rollout.outcome import Done, Failed, Going
+from edge.model import Run
 from tests.support import builders as a
 
 TWO = (a.workload("web", replicas=2),)
@@ -159,3 +160,12 @@ def test_every_is_decided_by_one_place():
 def test_no_replicas_are_done_at_once():
     """`replicas = 0`."""
     assert judge(status(), (a.workload("web", replicas=0),)) == Done()
+
+
+def test_a_job_has_failed_when_its_last_lines_are_there():
+    """Its device tells the state first, and reads them then."""
+    job = (a.workload("web", replicas=1, run=Run()),)
+    failed = row(state="failed", healthy=False)
+    assert isinstance(judge(status(failed), job), Going)
+    lines = FailureRow(slot=failed.slot, node=failed.node, reason="exit code 3")
+    assert isinstance(judge(status(failed, failures=(lines,)), job), Failed)
