@@ -18,6 +18,8 @@ CALLERS_MAX = 32
 """Who calls beside so many others is asked to come again."""
 READS_WITHIN = 30.0
 """Seconds of silence in which a caller is given up."""
+LOOK_EVERY = 86_400.0
+"""Seconds; the library's own half second would keep an idle device awake."""
 AGAIN = "1"
 LATER = "later"
 
@@ -41,7 +43,10 @@ class Door:
         self._server = _Server(("", port), _Handler)
         self._server.serve = serve
         threading.Thread(
-            target=self._server.serve_forever, name="function", daemon=True
+            target=self._server.serve_forever,
+            args=(LOOK_EVERY,),
+            name="function",
+            daemon=True,
         ).start()
 
     @property
@@ -51,6 +56,7 @@ class Door:
 
     def close(self) -> None:
         """Take no more callers."""
+        self._server.socket.shutdown(socket.SHUT_RDWR)  # wakes its thread
         self._server.shutdown()
         self._server.server_close()
 
