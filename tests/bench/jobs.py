@@ -1,19 +1,20 @@
-"""One run of a function, from a POST to its answer, beside a bare ``podman run``.
+"""One run of a function, from a POST to its answer, beside bare calls of Podman's API.
 
-Both make a container, start it, wait for its end and remove it, on the same device with
-the same image and options. The function's runs are written down as well, before and
-after. The two take turns.
+Bare is create, start, wait and remove, over an open connection to the same service,
+with the same image and limits: on Podman's own bridge, which the target is judged on,
+and without any network, which nothing can be faster than. The function has a network,
+removes the container of the run before, and is written down. All take turns.
 """
 
 import argparse
-import subprocess
 import time
 from contextlib import closing
 from http.client import HTTPConnection
 
-from edge.lab import podman
+from edge.model import MIB
+from node.containers.podman_api import Call, PodmanApi
 from tests.bench import fleet as fleets
-from tests.bench import floor, measure
+from tests.bench import measure
 from tests.bench.fleet import Fleet
 from tests.bench.measure import BenchFailed, Figure, Report, Target
 
@@ -21,6 +22,18 @@ PORT = 8095
 AT_MOST, SECONDS_AT_MOST = 1.2, 0.5
 PAUSE = 1.0  # seconds between two runs: a device holds its functions to that
 WARM_UP = 2  # rounds not counted: the first ones make networks and fill caches
+BARE = {
+    "command": ["sh", "-c", "exit 0"],
+    "init": True,
+    "cap_drop": ["all"],
+    "no_new_privileges": True,
+    "log_configuration": {"driver": "k8s-file"},
+    "resource_limits": {
+        "pids": {"limit": 128},
+        "memory": {"limit": 32 * MIB, "swap": 32 * MIB},
+        "cpu": {"quota": 25_000, "period": 100_000},
+    },
+}
 MANIFEST = """
 name = "bench"
 
@@ -38,23 +51,28 @@ def options(parser: argparse.ArgumentParser) -> None:
 
 
 def measured(chosen: argparse.Namespace) -> Report:
-    """Let both take turns."""
+    """Let all take turns."""
     with fleets.fleet("--nodes", "1") as fleet:
         path = fleet.folder / "bench.toml"
         path.write_text(MANIFEST.format(image=fleet.image, port=PORT))
         fleet.edgectl("deploy", str(path), "--yes")
+        fleet.pull()
         measure.wait_quiet()
-        ours, theirs = [], []
-        for turn in range(WARM_UP + chosen.rounds):
+        api = PodmanApi(f"unix://{fleet.layout.nodes[0].socket}")
+        ours, theirs, least = [], [], []
+        for _ in range(WARM_UP + chosen.rounds):
             time.sleep(PAUSE)
             ours.append(_post(fleet))
             time.sleep(PAUSE)
-            theirs.append(_podman(fleet, f"bare{turn}"))
+            theirs.append(_podman(api, fleet.image, "bridge"))
+            time.sleep(PAUSE)
+            least.append(_podman(api, fleet.image, "none"))
     mine = _figure("a run", "tutti", ours[WARM_UP:])
-    bare = _figure("a run", "podman run", theirs[WARM_UP:])
+    bare = _figure("a run", "podman", theirs[WARM_UP:])
+    floor = _figure("a run without a network", "podman", least[WARM_UP:])
     return Report(
         bench="jobs",
-        figures=(mine, bare),
+        figures=(mine, bare, floor),
         targets=(
             measure.ratio("a run, to the bare one", mine, bare, AT_MOST),
             Target(
@@ -78,18 +96,17 @@ def _post(fleet: Fleet) -> float:
     return time.monotonic() - began
 
 
-def _podman(fleet: Fleet, name: str) -> float:
+def _podman(api: PodmanApi, image: str, network: str) -> float:
     """Return the seconds of one container's whole life, made by hand."""
-    (node,) = fleet.layout.nodes
-    options = [each for each in floor.OPTIONS if each not in {"--publish", "8080:80"}]
-    command = (
-        *podman.command(node),
-        *("run", "--rm", "--name", name, *options, fleet.image, "sh", "-c", "exit 0"),
-    )
-    command = tuple("no" if each == "on-failure:5" else each for each in command)
+    spec = BARE | {"image": image, "netns": {"nsmode": network}}
     began = time.monotonic()
-    if subprocess.run(command, check=False, stdout=subprocess.DEVNULL).returncode:
-        raise BenchFailed("podman run failed, see above")
+    made = api.call(Call("POST", "/containers/create", body=spec)).json()["Id"]
+    api.call(Call("POST", f"/containers/{made}/start"))
+    # Left alone, Podman looks for the end only four times a second.
+    waiting = Call("POST", f"/containers/{made}/wait", query={"interval": "5ms"})
+    if code := api.call(waiting).json():
+        raise BenchFailed(f"the bare container ended with {code}")
+    api.call(Call("DELETE", f"/containers/{made}"))
     return time.monotonic() - began
 
 
