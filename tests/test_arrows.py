@@ -14,7 +14,7 @@ PLANTED = {
     "Nothing imports the operator's tools": ("edge/names.py", "import edge.lab"),
     "Only the operator's tools import the hub": ("node/settings.py", "import hub"),
     "Only the operator's tools import the node": ("hub/settings.py", "import node"),
-    "The common language does not know the mesh": ("edge/model.py", "import netmesh"),
+    "The common language does not know the mesh": ("edge/names.py", "import netmesh"),
     "Only shells touch clocks, files, sockets, tasks, logs and clients": (
         "edge/trust/judge.py",
         "import time",

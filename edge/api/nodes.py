@@ -125,8 +125,22 @@ class Neighbours(Struct, frozen=True, kw_only=True):
     neighbours: tuple[NeighbourRow, ...] = ()
 
 
+class JobRow(Struct, frozen=True, kw_only=True, gc=False):
+    """A job's next run, and its last one that is over; 0 or empty for none."""
+
+    next_at: At = 0.0
+    run: str = ""
+    outcome: Annotated[str, Meta(description="`done`, `failed` or `interrupted`")] = ""
+    ended_at: At = 0.0
+    took: Annotated[float, Meta(description="seconds of its last attempt")] = 0.0
+    done_at: At = 0.0
+    turn: Annotated[
+        str, Meta(description="of a step in the newest run: `waiting`, `passed over`")
+    ] = ""
+
+
 class ReplicaRow(Struct, frozen=True, kw_only=True, gc=False):
-    """A replica; `edgectl ps -o json` has the first ten fields."""
+    """A replica; `edgectl ps -o json` has the first ten fields, `reason` and `job`."""
 
     deployment: str
     workload: str
@@ -155,6 +169,7 @@ class ReplicaRow(Struct, frozen=True, kw_only=True, gc=False):
     scale: Annotated[
         str, Meta(description="where load decides how many: their number and load")
     ] = ""
+    job: JobRow | None = None
 
 
 class Replicas(Struct, frozen=True, kw_only=True):

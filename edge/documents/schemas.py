@@ -136,6 +136,7 @@ SINCE: dict[Feature, int] = {
     Feature(ReplicaStatus, "ended"): 8,
     Feature(ReplicaStatus, "state", values=("ready", "done")): 8,
     Feature(Workload, "scale"): 9,
+    Feature(ReplicaStatus, "job"): 9,
 }
 """Feature → the schema number that has it. Rows are added, and never changed."""
 

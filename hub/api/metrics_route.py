@@ -52,6 +52,8 @@ class Metrics:
                 latest = self._desk.history.latest(name)
                 row = rows.node(view, standing)
                 metrics.node(found, row, latest, max(ends, default=0.0))
+                if standing.heard:
+                    metrics.jobs(found, row, standing.heard.report.replicas)
             if count % AT_ONCE == 0:
                 await asyncio.sleep(0)
         return found

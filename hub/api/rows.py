@@ -21,7 +21,7 @@ from edge.api.deployments import (
     Status,
     UnplacedRow,
 )
-from edge.api.nodes import FactsRow, NeighbourRow, NodeRow, ReplicaRow
+from edge.api.nodes import FactsRow, JobRow, NeighbourRow, NodeRow, ReplicaRow
 from edge.documents import Deployment, schemas
 from edge.legible import few
 from edge.model import Facts, ReplicaPlace, ReplicaStatus
@@ -224,6 +224,7 @@ def _on_node(
             device=standing.device,
             wanted=wanted[slot].version if slot in wanted else 0,
             scale=view.scales.get(f"{status.deployment}/{status.workload}", ""),
+            job=JobRow(**structs.asdict(status.job)) if status.job else None,
         )
         if alarm and slot not in reported:
             row = structs.replace(row, reason=alarm)

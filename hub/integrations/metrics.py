@@ -9,6 +9,8 @@ from functools import cache
 
 from edge.api.deployments import DeploymentRow
 from edge.api.nodes import NodeRow
+from edge.model import ReplicaStatus
+from edge.names import replica_of
 from edge.telemetry import keys
 from edge.telemetry.keys import APP, KEYS, Key
 from hub.integrations.exposition import Exposition, Kind, Metric
@@ -41,6 +43,15 @@ HEALTHY = Metric(
 UNPLACED = Metric(
     name="tutti_deployment_replicas_unplaced", text="replicas without a place"
 )
+RUNNING = Metric(name="tutti_job_running", text="whether a job runs at this moment")
+NEXT = Metric(name="tutti_job_next_run_timestamp_seconds", text="when it is due next")
+LAST = Metric(name="tutti_job_last_run_timestamp_seconds", text="when a run ended last")
+TOOK = Metric(name="tutti_job_last_run_duration_seconds", text="of its last attempt")
+FAILED = Metric(name="tutti_job_last_run_failed", text="whether it failed for good")
+SUCCESS = Metric(
+    name="tutti_job_last_success_timestamp_seconds",
+    text="when a run last ended with 0 on this device, 0 for never",
+)
 HUB = Metric(name="tutti_hub_info", text="release of the hub, always 1")
 REFUSED = Metric(
     name="tutti_hub_refused_total",
@@ -66,6 +77,27 @@ def node(
     if row.reporting:
         for key, value in latest.items():
             _figure(found, key, value, labels)
+
+
+def jobs(found: Exposition, row: NodeRow, replicas: Iterable[ReplicaStatus]) -> None:
+    """Add the jobs of a device.
+
+    What is past stays while it is silent: an alert on an old backup has to fire then.
+    """
+    for each in {each.slot: each for each in replicas}.values():
+        if (job := each.job) is None:
+            continue
+        labels = {"deployment": each.deployment, "workload": each.workload}
+        labels |= {"replica": replica_of(each.slot), "node": row.name, "site": row.site}
+        found.add(SUCCESS, job.done_at, labels)
+        if job.ended_at:
+            found.add(LAST, job.ended_at, labels)
+            found.add(TOOK, job.took, labels)
+            found.add(FAILED, float(job.outcome != "done"), labels)
+        if row.reporting:
+            found.add(RUNNING, float(each.state == "running"), labels)
+            if job.next_at:
+                found.add(NEXT, job.next_at, labels)
 
 
 def deployments(found: Exposition, rows: Iterable[DeploymentRow]) -> None:

@@ -265,6 +265,7 @@ class _Scene:
             proved=replica.is_proved,
             reason=step.reason or self.beside.get(replica.slot, ""),
             ended=job.ended if job else 0,
+            job=job.status if job else None,
         )
         return _Ruling(
             key=replica.key,

@@ -398,6 +398,7 @@ class _Course(Struct, kw_only=True):
         self._note(run)
         if run.state != "done":
             return  # whoever has this job next may do better
+        self.record = replace(self.record, done_at=max(0.0, self.now.wall))
         if run.due_at:
             self.record = replace(self.record, ended=int(run.due_at))
         elif run.name == name_of_version(self.job.name, run.version):

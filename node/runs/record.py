@@ -68,6 +68,8 @@ class JobRecord(
     """The newest moment of its schedule that was dealt with, since the epoch."""
     ended: Counter = 0
     """Its newest run that is over, as in `edge.model.ReplicaStatus`."""
+    done_at: Seconds = 0.0
+    """When a run last ended with 0 here, however many failed since."""
 
     @property
     def open(self) -> Past | None:

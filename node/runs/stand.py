@@ -1,8 +1,10 @@
 """How a job stands: what is to be done with its container, and what people are told."""
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from edge.model import ReplicaState
+from edge.model.jobs import JobStatus
 from edge.rollout import windows
 from edge.runs import schedule
 from node.containers.config.run_mounts import HANDED_MAX
@@ -17,6 +19,7 @@ LOOK_AGAIN = 0.25
 CLOCK_AGAIN = 10.0
 """Seconds until the clock is asked again whether it was set."""
 UNITS = ((3600.0, "h"), (60.0, "m"))
+TURNS = {"waiting": "waiting", "due": "waiting", "passed over": "passed over"}
 Said = tuple[ReplicaState, bool, str]
 """State, whether it is healthy, and a sentence."""
 
@@ -37,13 +40,38 @@ class Stand(Struct, frozen=True, kw_only=True):
     is_healthy: bool = False
     reason: str = ""
     ended: int = 0
+    status: JobStatus | None = None
     wake_at: float | None = None
     """When to look again though nothing happens, in seconds since boot."""
 
 
 def stand(record: JobRecord, job: Job, now: JobMoment) -> Stand:
     """Return how a job stands."""
-    run, due_in = record.open, _due_in(job, now)
+    due_in = _due_in(job, now)
+    next_at = round(now.wall + due_in) if due_in is not None and now.has_clock else 0
+    status = _status(record, job, float(next_at))
+    return replace(_stand(record, job, now, due_in), status=status)
+
+
+def _status(record: JobRecord, job: Job, next_at: float) -> JobStatus:
+    """Return for programs what the reason says to people."""
+    turn = TURNS.get(job.step or "", "")
+    last = next((each for each in reversed(record.runs) if not each.is_open), None)
+    if last is None:
+        return JobStatus(next_at=next_at, turn=turn)
+    return JobStatus(
+        next_at=next_at,
+        run=last.name,
+        outcome=last.state,
+        ended_at=last.ended_at // 1,
+        took=last.took,
+        done_at=record.done_at // 1,
+        turn=turn,
+    )
+
+
+def _stand(record: JobRecord, job: Job, now: JobMoment, due_in: float | None) -> Stand:
+    run = record.open
     wakes = [] if due_in is None else [now.since_boot + due_in]
     attempt = course.attempt(record, now.since_boot)
     # A neighbour that takes over begins the whole run again: it lacks what was made.

@@ -79,6 +79,9 @@ def test_a_job_runs_by_the_clock(lab: Lab) -> None:
 
     wait(lambda: says("next "), "its next time")
     wait(lambda: says("last done"), "a run", within=90)
+    (row,) = lab.rows("ps", "clock")
+    assert row["job"]["outcome"] == "done"
+    assert 0 < row["job"]["done_at"] <= row["job"]["next_at"]
     lab.edgectl("delete", "clock")
 
 

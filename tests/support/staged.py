@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from edge.documents import Deployment, Document
+from edge.documents import Deployment, Document, schemas
 from edge.model import Failure, ReplicaStatus, SealedText
 from edge.rollout.shapes import Limit, Rollout, Wave
 from edge.trust import Accepted, judge
@@ -133,6 +133,14 @@ class Hub:
         verdict = judge(data, self.state.ledger, self.now)
         assert isinstance(verdict, Accepted), verdict
         self.state.take(verdict)
+
+
+class NewHub(Hub):
+    """One whose devices read all that this release can say."""
+
+    def report(self, device: Device, *replicas: ReplicaStatus, **changes: Any) -> None:
+        reads = schemas.said(schemas.newest())
+        super().report(device, *replicas, schemas=reads, **changes)
 
 
 def rolling() -> Hub:

@@ -31,6 +31,8 @@ PS_FIELDS = (
     "healthy",
     "address",
     "since",
+    "reason",
+    "job",
 )
 NODE_FIELDS = (
     "name",

@@ -13,6 +13,8 @@ from hub.dashboard.parts.differences import Difference
 from hub.dashboard.parts.steps import Step
 from hub.dashboard.parts.times import HubClock, lasted
 from hub.dashboard.parts.waves import WaveView
+from hub.dashboard.seen import jobs
+from hub.dashboard.seen.jobs import JobLine, JobPlace
 from hub.dashboard.seen.picture import Picture
 from hub.dashboard.seen.replicas import Replica
 from hub.dashboard.seen.signs import WORST_FIRST, Sign
@@ -50,6 +52,9 @@ class DeploymentPage(Struct, frozen=True, kw_only=True):
     tab: str
     waves: Sequence[WaveView]
     limits: Sequence[tuple[str, str]]
+    workflows: Sequence[Sequence[JobLine]]
+    jobs: Sequence[tuple[JobLine, JobPlace]]
+    more_jobs: int
     unsettled: Sequence[Unsettled]
     more_unsettled: int
     differences: Sequence[Difference]
@@ -72,6 +77,10 @@ def page(picture: Picture, name: str, clock: HubClock) -> DeploymentPage | None:
     )
     mine = [e for e in picture.replicas.values() if e.row.deployment == name]
     found = sorted(_unsettled(row, mine), key=lambda e: WORST_FIRST.index(e.sign))
+    lines = [each for each in picture.jobs if each.deployment == name]
+    placed = [(line, place) for line in lines for place in line.places]
+    if len(placed) > ROWS:  # else they keep their places while they run
+        placed.sort(key=lambda each: WORST_FIRST.index(each[1].sign))
     return DeploymentPage(
         row=row,
         title=_title(row, mine, clock, is_staged=is_staged),
@@ -79,6 +88,9 @@ def page(picture: Picture, name: str, clock: HubClock) -> DeploymentPage | None:
         tab=f"wave {row.wave} of {row.waves}" if row.phase == "rolling" else row.phase,
         waves=waves.of(row, limits) if is_staged else (),
         limits=tuple(_limits(row, clock)) if is_staged else (),
+        workflows=jobs.workflows(lines),
+        jobs=placed[:ROWS],
+        more_jobs=len(placed[ROWS:]),
         unsettled=found[:ROWS],
         more_unsettled=len(found[ROWS:]),
         differences=differences.of(lineage.deployment(name, before), newest)

@@ -6,7 +6,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from edge.legible import counted
-from hub.dashboard.pages.asked import Asked
+from hub.dashboard.pages.asked import ROWS, Asked
 from hub.dashboard.parts import called, needs, settled, verdict
 from hub.dashboard.parts.needs import Need
 from hub.dashboard.parts.settled import Settled
@@ -14,6 +14,7 @@ from hub.dashboard.parts.times import HubClock
 from hub.dashboard.parts.verdict import Verdict
 from hub.dashboard.seen.deployments import DeploymentLine
 from hub.dashboard.seen.devices import DeviceLine, natural
+from hub.dashboard.seen.jobs import JobLine
 from hub.dashboard.seen.picture import Picture
 from hub.dashboard.seen.signs import FACETS, WORST_FIRST, Sign, tally
 
@@ -76,6 +77,8 @@ class FleetPage(Struct, frozen=True, kw_only=True):
     """Sites that are not drawn."""
     rows: Sequence[DeviceLine]
     rows_found: int
+    jobs: Sequence[JobLine]
+    more_jobs: int
     deployments: Sequence[DeploymentLine]
 
     @property
@@ -112,6 +115,8 @@ def page(picture: Picture, asked: Asked, clock: HubClock) -> FleetPage:
         more_sites=len(tiles) - len(drawn[:SITES_MAX]),
         rows=asked.cut(sorted(found, key=lambda e: WORST_FIRST.index(e.sign))),
         rows_found=len(found),
+        jobs=picture.jobs[:ROWS],
+        more_jobs=len(picture.jobs[ROWS:]),
         deployments=picture.deployments,
     )
 

@@ -39,6 +39,8 @@ SIGNS: Mapping[str, Sign] = {
 
 def sign(event: Event) -> Sign:
     """Return the sign of an event."""
+    if event.kind == "run" and event.outcome != "done":
+        return "look"
     return SIGNS.get(event.kind, "ok")
 
 

@@ -116,6 +116,7 @@ def _failing(devices: Iterable[DeviceLine]) -> Iterator[Need]:
         is_one_site = len({each.site for each, _ in where}) == 1
         place = f"in {device.site}" if is_one_site else f"on {len(where)} devices"
         ended = f"ended {times(row.restarts)}" if row.restarts else "does not run"
+        ended = "failed" if row.job else ended
         why = f": {row.reason}" if row.reason else ""
         named = device.short if is_one_site else device.name
         yield Need(

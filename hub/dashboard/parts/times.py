@@ -34,6 +34,14 @@ class HubClock(Struct, frozen=True, kw_only=True):
         day = "" if there.date() == here.date() else f"{self.day(at)}, "
         return f"{day}{there:%H:%M:%S}"
 
+    def minute(self, at: float) -> str:
+        """Return ``14:02``, with the day if it is another one; "" for never."""
+        return self.exact(at).rpartition(":")[0]
+
+    def took(self, seconds: float) -> str:
+        """Return how long something lasted, for templates."""
+        return lasted(seconds) if seconds >= 1 else "under 1 s"
+
     def day(self, at: float) -> str:
         """Return ``2 Dec``, with the year if it is another one."""
         there, here = self._local(at), self._local(self.now)

@@ -78,7 +78,7 @@ def _line(
     return DeploymentLine(
         name=newest.name,
         version=course.aim if course else newest.version,
-        where=few((_where(each) for each in newest.workloads), joint="; "),
+        where=few(dict.fromkeys(map(_where, newest.workloads)), joint="; "),
         healthy=signs.pop("ok", 0),
         total=len(replicas),
         missing=signs,

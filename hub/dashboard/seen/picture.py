@@ -13,10 +13,11 @@ from edge.api.alerts import AlertRow
 from edge.api.hub import Event
 from edge.api.nodes import VoucherRow
 from hub.api import rollout_rows, rows
-from hub.dashboard.seen import deployments, losses, replicas
+from hub.dashboard.seen import deployments, jobs, losses, replicas
 from hub.dashboard.seen import devices as lines
 from hub.dashboard.seen.deployments import DeploymentLine
 from hub.dashboard.seen.devices import DeviceLine
+from hub.dashboard.seen.jobs import JobLine
 from hub.dashboard.seen.losses import Loss
 from hub.dashboard.seen.replicas import Replica
 from hub.fleet import devices
@@ -59,6 +60,7 @@ class Picture(Struct, frozen=True, kw_only=True):
     replicas: Mapping[str, Replica] = field(default_factory=dict)
     """By slot."""
     deployments: tuple[DeploymentLine, ...] = ()
+    jobs: tuple[JobLine, ...] = ()
     losses: Sequence[Loss] = ()
     """What neighbours settled among themselves, the newest first."""
     tokens: tuple[VoucherRow, ...] = ()
@@ -90,6 +92,7 @@ def fold(state: State, backdrop: Backdrop, now: float) -> Picture:
         deployments=deployments.fold(
             state.ledger.deployments, found.values(), state.courses
         ),
+        jobs=jobs.fold(state.ledger.deployments, found.values()),
         losses=losses.fold(backdrop.events),
         tokens=enrolment.vouchers(state.ledger),
         quiet=state.ledger.quiet(now),

@@ -1,8 +1,12 @@
+from msgspec import structs
+
 from edge.api.deployments import DeploymentRow
 from edge.api.nodes import NodeRow
+from edge.model.jobs import JobStatus
 from edge.telemetry import keys
 from hub.integrations import metrics
 from hub.integrations.exposition import Exposition
+from tests.support import builders
 
 N1 = NodeRow(
     name="n1",
@@ -89,3 +93,20 @@ def test_deployments_and_the_hub() -> None:
         'tutti_hub_info{version="1.0"}': 1,
         'tutti_hub_refused_total{reason="report: conflict"}': 2,
     }
+
+
+def test_the_past_of_a_job_stays_while_its_device_is_silent() -> None:
+    """Whoever waits for a backup is told then most of all."""
+    job = JobStatus(next_at=90, outcome="failed", ended_at=50, took=4, done_at=20)
+    replicas = (builders.status("a/b.1", job=job), builders.status("a/web.1"))
+    past = {
+        "tutti_job_last_run_duration_seconds": 4,
+        "tutti_job_last_run_failed": 1,
+        "tutti_job_last_run_timestamp_seconds": 50,
+        "tutti_job_last_success_timestamp_seconds": 20,
+    }
+    now = {"tutti_job_running": 1, "tutti_job_next_run_timestamp_seconds": 90}
+    for is_heard, wanted in ((True, past | now), (False, past)):
+        found = Exposition()
+        metrics.jobs(found, structs.replace(N1, reporting=is_heard), replicas)
+        assert {k.partition("{")[0]: v for k, v in samples(found).items()} == wanted

@@ -100,3 +100,14 @@ def test_a_zone_that_the_device_lacks_is_a_failure():
     found = of(replace(DAILY, run=Run(at="0 2 * * *", zone="US/Pacific-New")))
     assert (found.state, found.is_healthy) == ("failed", False)
     assert "does not know the zone US/Pacific-New" in found.reason
+
+
+def test_programs_are_told_the_next_run_and_the_last_that_is_over():
+    """The same from moment to moment, or each look would be a report."""
+    runs = (past(state="failed", ended_at=WALL - 5), past(name="a/b@r2"))
+    record = JobRecord(runs=runs, done_at=WALL - 99)
+    found = stand(record, DAILY, NOW).status
+    assert (found.next_at, found.done_at) == (WALL + 17 * 3600, WALL - 99)
+    assert (found.run, found.outcome) == ("a/b@r1", "failed")
+    assert stand(record, DAILY, replace(NOW, wall=WALL + 0.37)).status == found
+    assert not stand(record, DAILY, replace(NOW, has_clock=False)).status.next_at

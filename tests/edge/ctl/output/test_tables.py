@@ -49,6 +49,8 @@ def test_ps_has_exactly_the_promised_fields():
         "healthy",
         "address",
         "since",
+        "reason",
+        "job",
     ]
 
 

@@ -4,10 +4,12 @@ from html.parser import HTMLParser
 
 import pytest
 
+from edge.model import Run
+from edge.model.jobs import JobStatus
 from hub.dashboard.pages import Shown, show
 from hub.dashboard.seen import picture
 from hub.dashboard.seen.picture import Backdrop, Picture
-from tests.support import corner_shops
+from tests.support import builders, corner_shops, staged
 from tests.support.corner_shops import NOW
 
 PAGES = [
@@ -116,3 +118,18 @@ def test_no_page_is_at_another_address(seen, path: str) -> None:
 def test_live_parts_are_asked_for_with_the_same_filters(seen) -> None:
     """Else a search would fill up again by itself."""
     assert 'data-live="/live/?q=till"' in shown(seen, "/", "q=till&odd=1").page
+
+
+@pytest.mark.parametrize("path", ["/", "/deployments/web"])
+def test_jobs_are_shown_with_their_next_and_last_run(path: str) -> None:
+    """A time on another day has its day, and its hour too."""
+    first = builders.workload("a", every="*", run=Run(at="0 8 * * *"))
+    step = builders.workload("b", every="*", run=Run(), needs=("a",))
+    hub = staged.NewHub(staged.version(1, workloads=(first, step)))
+    job = JobStatus(next_at=hub.now + 86_400, outcome="done", ended_at=hub.now, took=4)
+    hub.run(1, state="ready", job=job)
+    found = show(path, "", picture.fold(hub.state, Backdrop(), hub.now), hub.now)
+    assert "16 Jan, 08:00<" in found.parts["jobs"]
+    assert "done in 4 s" in found.parts["jobs"]
+    assert ("Step 2, after a" in found.page) is (path != "/")
+    assert not Reader(found.page).refused

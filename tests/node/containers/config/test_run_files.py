@@ -30,7 +30,7 @@ def test_what_is_handed_on_is_counted_to_its_limit(tmp_path):
     (tmp_path / "a" / "b").mkdir(parents=True)
     (tmp_path / "a" / "b" / "file").write_bytes(b"12345")
     (tmp_path / "a" / "link").symlink_to("/usr")
-    assert run_files.size(str(tmp_path)) == 2 * run_files.BLOCK
+    assert run_files.size(str(tmp_path)) == 4 * run_files.BLOCK  # folders count, too
     with (tmp_path / "large").open("wb") as file:
         file.truncate(run_mounts.HANDED_MAX + 1)
     assert run_files.size(str(tmp_path)) > run_mounts.HANDED_MAX

@@ -1,4 +1,4 @@
-"""What an operator may ask for: the frozen shapes inside a deployment.
+"""Open this to change what an operator may ask for: the shapes inside a deployment.
 
 Everything here is already resolved and validated: sizes in bytes, times in seconds,
 images pinned to digests. `edge.manifest` makes these from what a person wrote; the
@@ -14,6 +14,7 @@ from typing import Annotated, Literal
 import msgspec
 from msgspec import Meta
 
+from edge.model.jobs import JobStatus
 from edge.names import (
     Counter,
     Digest,
@@ -402,6 +403,7 @@ class ReplicaStatus(Value, frozen=True):
     ended: Counter = 0
     """Of work that ends, its last run that is over: the version where each has one,
     else the moment that was due, in seconds since the epoch; 0 for none."""
+    job: JobStatus | None = None
 
 
 class Facts(Value, frozen=True):
