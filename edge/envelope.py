@@ -100,16 +100,27 @@ def encode(envelope: Envelope) -> bytes:
 
 def decode(data: bytes) -> Envelope:
     """Return the envelope in ``data``; raise `WireError` for anything irregular."""
+    return _decoded(data)[0]
+
+
+def opened(data: bytes) -> tuple[str, bytes, frozenset[str]]:
+    """Return type, payload and `signers` of what `decode` reads, in one go."""
+    envelope, body = _decoded(data)
+    return envelope.payload_type, body, _signers(envelope, body)
+
+
+def _decoded(data: bytes) -> tuple[Envelope, bytes]:
     if len(data) > ENVELOPE_MAX:
         raise WireError(f"cannot read an envelope of {len(data)} bytes: too large")
     try:
         envelope = msgspec.json.decode(data, type=Envelope)
-        regular = encode(envelope) == data and len(envelope.body) <= PAYLOAD_MAX
+        body = envelope.body
+        regular = encode(envelope) == data and len(body) <= PAYLOAD_MAX
     except (msgspec.MsgspecError, binascii.Error, RecursionError, ValueError) as error:
         raise WireError(f"cannot read an envelope: {excerpt(error)}") from error
     if not regular or len(envelope.signatures) > SIGNATURES_MAX:
         raise WireError("cannot read an envelope: not in its one regular spelling")
-    return envelope
+    return envelope, body
 
 
 def excerpt(error: Exception) -> str:
@@ -119,7 +130,11 @@ def excerpt(error: Exception) -> str:
 
 def signers(envelope: Envelope) -> frozenset[str]:
     """Return the distinct public keys whose signatures hold."""
-    signed = pre_authentication(envelope.payload_type, envelope.body)
+    return _signers(envelope, envelope.body)
+
+
+def _signers(envelope: Envelope, body: bytes) -> frozenset[str]:
+    signed = pre_authentication(envelope.payload_type, body)
     return frozenset(
         signature.keyid
         for signature in envelope.signatures

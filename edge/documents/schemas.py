@@ -8,7 +8,7 @@ and a device leaves out of its report what is above that.
 """
 
 from collections.abc import Iterable, Iterator, Sequence
-from functools import cache
+from functools import cache, lru_cache
 from typing import TypeVar, cast, get_args
 
 import msgspec
@@ -46,10 +46,12 @@ Part = TypeVar("Part", bound=msgspec.Struct)
 FIRST = 1
 """What every release reads."""
 PROGRAM = "edge-node/"
+RELEASES = 16
+"""How many a fleet may run at once before their words are read for each device."""
 Shapes = frozenset[type[msgspec.Struct]]
 
 
-class Feature(Struct, frozen=True):
+class Feature(Struct, frozen=True, cache_hash=True):
     """A field that older programs do not know, in the shape that has it."""
 
     shape: type[msgspec.Struct]
@@ -67,7 +69,7 @@ class Feature(Struct, frozen=True):
         one = self.values[0] if len(self.values) == 1 else None
         return f'{self.field} = "{one}"' if one else self.field
 
-    def is_used(self, part: msgspec.Struct) -> bool:
+    def is_used(self, part: object) -> bool:
         """Return whether a part says something that needs it."""
         if not isinstance(part, self.shape):
             return False
@@ -153,14 +155,8 @@ def numbers() -> range:
 
 def needed(part: msgspec.Struct) -> tuple[int, str]:
     """Return the schema number that a document or part needs, and the field's name."""
-    shapes = frozenset(feature.shape for feature in SINCE)
-    found = (
-        (number, feature.name)
-        for each in _parts(part, shapes)
-        for feature, number in SINCE.items()
-        if feature.shape is type(each) and feature.is_used(each)
-    )
-    return max(found, default=(FIRST, ""))
+    used = _used((part,), _searches(tuple(SINCE)))
+    return max(((SINCE[each], each.name) for each in used), default=(FIRST, ""))
 
 
 def plan_members(numbers: Iterable[int]) -> int:
@@ -179,12 +175,14 @@ def said(number: int, release: str = "") -> tuple[str, ...]:
     return (*numbers, f"{PROGRAM}{release}") if release else numbers
 
 
-def read(words: Iterable[str]) -> int:
+@lru_cache(maxsize=RELEASES)
+def read(words: tuple[str, ...]) -> int:
     """Return which schema number a device reads, by its report."""
     return max((int(word) for word in words if word.isdecimal()), default=FIRST)
 
 
-def release(words: Iterable[str]) -> str:
+@lru_cache(maxsize=RELEASES)
+def release(words: tuple[str, ...]) -> str:
     """Return which edge-node a device runs, by its report; "" where it does not say."""
     found = (word.removeprefix(PROGRAM) for word in words if word.startswith(PROGRAM))
     return next(found, "")
@@ -268,18 +266,47 @@ def _defaults(shape: type[msgspec.Struct]) -> dict[str, object]:
     }
 
 
-def _parts(part: object, shapes: Shapes) -> Iterator[msgspec.Struct]:
-    """Yield every struct inside of one that is of these shapes, itself included."""
-    if isinstance(part, msgspec.Struct):
-        if shapes.isdisjoint(_held_by(type(part))):
-            return  # most documents: looking into each part takes longer than parsing
-        if type(part) in shapes:
-            yield part
-        for name in part.__struct_fields__:
-            yield from _parts(getattr(part, name), shapes)
-    elif isinstance(part, tuple):
-        for each in part:
-            yield from _parts(each, shapes)
+_Search = tuple[tuple[tuple[Feature, object], ...], tuple[str, ...]]
+
+
+class _Searches(dict[type, _Search]):
+    """Shape → its features with their defaults, and its fields with features inside.
+
+    Looking into every field of a report takes longer than checking its signature.
+    """
+
+    def __init__(self, features: tuple[Feature, ...]) -> None:
+        self._features = features
+
+    def __missing__(self, shape: type) -> _Search:
+        shapes = {each.shape for each in self._features}
+        inner = tuple(
+            field.name
+            for field in (fields(shape) if issubclass(shape, msgspec.Struct) else ())
+            if any(shapes & _held_by(each) for each in _named(field.type))
+        )
+        own = (each for each in self._features if each.shape is shape)
+        self[shape] = tuple((e, _default(e.shape, e.field)) for e in own), inner
+        return self[shape]
+
+
+@lru_cache(maxsize=1)
+def _searches(features: tuple[Feature, ...]) -> _Searches:
+    return _Searches(features)
+
+
+def _used(parts: tuple[object, ...], searches: _Searches) -> Iterator[Feature]:
+    """Yield the features that these parts use, or any part inside of them."""
+    for part in parts:
+        if isinstance(part, tuple):
+            yield from _used(part, searches)
+            continue
+        own, inner = searches[type(part)]
+        for feature, default in own:
+            if getattr(part, feature.field) != default and feature.is_used(part):
+                yield feature
+        if inner:
+            yield from _used(tuple([getattr(part, name) for name in inner]), searches)
 
 
 @cache

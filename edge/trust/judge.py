@@ -35,17 +35,16 @@ def judge(
     ``is_held`` says that the sender was told it before, and does not ask to run it.
     """
     try:
-        sealed = envelope.decode(data)
-        signers = envelope.signers(sealed)
+        payload_type, body, signers = envelope.opened(data)
         if not signers:
             problem = "no signature on it holds"
             return Refused(reason="unsigned", problem=problem)
-        document = documents.parse(sealed.payload_type, sealed.body)
+        document = documents.parse(payload_type, body)
     except WireError as error:
         return Refused(reason="malformed", problem=str(error))
     claim = Claim(
         document=document,
-        digest=sealed.digest,
+        digest=envelope.digest(payload_type, body),
         signers=signers,
         ledger=ledger,
         now=now,
