@@ -33,7 +33,7 @@ class FactsRow(Facts, frozen=True, forbid_unknown_fields=False):
     """What a device is, as it says itself."""
 
 
-class NodeRow(Struct, frozen=True, kw_only=True):
+class NodeRow(Struct, frozen=True, kw_only=True, gc=False):
     """A device; `edgectl get nodes -o json` has the first eight fields."""
 
     name: str

@@ -43,7 +43,7 @@ from edge.rates import Rate
 from hub.api import openapi, packages, requests, rollout_rows, rows, telemetry_rows
 from hub.api.links.routes import LinkRoutes
 from hub.api.metrics_route import Metrics
-from hub.api.polling import Poll
+from hub.api.polling import Pages, Poll
 from hub.api.remote.calls import Calls
 from hub.api.requests import JSON, NOT_FOUND, UNAUTHORISED
 from hub.api.sessions import RANDOM_BYTES, TOKEN_FOR, Sessions, is_operator
@@ -91,6 +91,7 @@ class Api:
         self.poll = Poll(changes=desk.changes)
         self._desk = desk
         self._word = word
+        self._pages = Pages(self._view)
         self._flood = Buckets(rate=flood)
         self._bodies = Shares(all_max=BODIES_MAX, each_max=BODIES_EACH_MAX)
         self._sessions = Sessions(
@@ -243,7 +244,11 @@ class Api:
         """Return what devices measured last, by name."""
         (after, limit), keys = _page(request), requests.text(request, "keys")
         history = self._desk.history
-        found = telemetry_rows.figures(self._view(), history, keys, after, limit)
+        found = self._pages.turn(
+            after,
+            self._desk.clock(),
+            lambda view: telemetry_rows.figures(view, history, keys, after, limit),
+        )
         return requests.as_json(found)
 
     async def costs(self, _request: Request) -> Response:
@@ -395,14 +400,8 @@ class Api:
         return self._desk.state.view(self._desk.clock())
 
     def _nodes(self, after: str, limit: int) -> Nodes:
-        view = self._view()
-        names = [name for name in view.standings if name > after]
-        return Nodes(
-            nodes=tuple(
-                rows.node(view, view.standings[name]) for name in names[:limit]
-            ),
-            next=names[limit - 1] if len(names) > limit else "",
-        )
+        now = self._desk.clock()
+        return self._pages.turn(after, now, lambda view: rows.nodes(view, after, limit))
 
     def _deployment(self, name: str) -> Status:
         found = rows.deployment(self._view(), name) if is_name(name) else None

@@ -7,10 +7,10 @@
   Where no neighbour can take one over, it says why. A revoked device's are not listed.
 """
 
+from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping
 from typing import assert_never
 
-import msgspec
 from msgspec import structs
 
 from edge import placement
@@ -21,8 +21,8 @@ from edge.api.deployments import (
     Status,
     UnplacedRow,
 )
-from edge.api.nodes import FactsRow, JobRow, NeighbourRow, NodeRow, ReplicaRow
-from edge.documents import Deployment, schemas
+from edge.api.nodes import FactsRow, JobRow, NeighbourRow, NodeRow, Nodes, ReplicaRow
+from edge.documents import schemas
 from edge.legible import few
 from edge.model import Facts, ReplicaPlace, ReplicaStatus
 from edge.names import Slot, deployment_of, replica_of, slot_order, workload_of
@@ -37,6 +37,18 @@ GONE = frozenset({"dead", "leaving"})
 """How a device is connected whose neighbours take over what it had."""
 UNKNOWN = {True: Contact(word="heard"), False: Contact(word="offline")}
 """How a device is connected of whom nobody says anything, by whether it reports."""
+FIRST_FACTS = frozenset(Facts.__struct_fields__) - {
+    each.field for each in schemas.SINCE if each.shape is Facts
+}
+
+
+def nodes(view: FleetView, after: str, limit: int) -> Nodes:
+    """Return so many of the devices behind a name."""
+    names = [name for name in view.standings if name > after]
+    return Nodes(
+        nodes=tuple(node(view, view.standings[name]) for name in names[:limit]),
+        next=names[limit - 1] if len(names) > limit else "",
+    )
 
 
 def node(view: FleetView, standing: Standing) -> NodeRow:
@@ -98,8 +110,7 @@ def neighbours(view: FleetView, site: str = "") -> tuple[NeighbourRow, ...]:
 
 def _facts(facts: Facts) -> FactsRow:
     """Return what the first release reads: its `edgectl` refuses any other field."""
-    known = schemas.lowered(facts, schemas.FIRST)
-    return msgspec.convert(known, FactsRow, from_attributes=True)
+    return FactsRow(**{name: getattr(facts, name) for name in FIRST_FACTS})
 
 
 def replicas(view: FleetView, deployment: str = "") -> tuple[ReplicaRow, ...]:
@@ -153,21 +164,37 @@ def _failing(view: FleetView, name: str, version: int) -> Iterator[FailureRow]:
 
 def deployments(view: FleetView) -> tuple[DeploymentRow, ...]:
     """Return every deployment there is, in a line each."""
+    healthy: Counter[tuple[str, int]] = Counter()
+    expected: Counter[str] = Counter()
+    for standing in view.standings.values():
+        if standing.is_revoked:
+            continue
+        assignment = view.assignments.get(standing.device)
+        for place in assignment.replicas if assignment else ():
+            expected[place.deployment] += 1
+        if not _is_silent(standing, contact(view, standing)):
+            for slot, status in _reported(standing).items():
+                healthy[deployment_of(slot), status.version] += status.healthy
     return tuple(
-        _line(view, each) for _, each in sorted(view.ledger.deployments.items())
+        DeploymentRow(
+            name=name,
+            version=document.version,
+            workloads=tuple(each.name for each in document.workloads),
+            expected=expected[name],
+            healthy=healthy[name, document.version],
+            unplaced=sum(1 for _ in _failures(view.placement, name)),
+        )
+        for name, document in sorted(view.ledger.deployments.items())
     )
 
 
-def _line(view: FleetView, document: Deployment) -> DeploymentRow:
-    rows = replicas(view, document.name)
-    return DeploymentRow(
-        name=document.name,
-        version=document.version,
-        workloads=tuple(each.name for each in document.workloads),
-        expected=sum(1 for _ in _expected(view, document.name)),
-        healthy=sum(row.healthy and row.revision == document.version for row in rows),
-        unplaced=sum(1 for _ in _failures(view.placement, document.name)),
-    )
+def _reported(standing: Standing) -> dict[str, ReplicaStatus]:
+    heard = standing.heard
+    return {each.slot: each for each in heard.report.replicas} if heard else {}
+
+
+def _is_silent(standing: Standing, link: Contact) -> bool:
+    return not standing.is_reporting or link.word == "dead"
 
 
 def state(standing: Standing, link: Contact) -> str:
@@ -198,9 +225,9 @@ def _on_node(
     assignment = view.assignments.get(standing.device)
     report = standing.heard.report if standing.heard else None
     wanted = {each.slot: each for each in assignment.replicas} if assignment else {}
-    reported = {each.slot: each for each in report.replicas} if report else {}
+    reported = _reported(standing)
     link = contact(view, standing)
-    is_silent = not standing.is_reporting or link.word == "dead"
+    is_silent = _is_silent(standing, link)
     alarm = view.alarms.get(standing.device, "")
     for slot in {**reported, **wanted}:
         if not slot.startswith(prefix):

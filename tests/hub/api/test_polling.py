@@ -4,6 +4,7 @@ import time
 
 import pytest
 
+from edge.api.nodes import Nodes
 from hub.api import polling
 from hub.api.polling import Poll
 from hub.intake.wakeups import Changes
@@ -88,3 +89,25 @@ async def test_followers_of_a_slow_look_take_turns() -> None:
     )
     assert min(first, second) >= 0.1
     assert third < 0.1
+
+
+def looks_for(*asked: tuple[str, float]) -> int:
+    """Return how often the fleet is looked at for pages of a list that has three."""
+    looks = itertools.count()
+    pages = polling.Pages(lambda: next(looks))
+    for after, now in asked:
+        page = Nodes(next={"": "a", "a": "b", "b": ""}[after])
+        assert pages.turn(after, now, lambda _, page=page: page) is page
+    return next(looks)
+
+
+def test_a_list_costs_one_look_however_many_pages_it_has() -> None:
+    """A look for each page grows with the square of the fleet."""
+    assert looks_for(("", 0), ("a", 1), ("b", 2)) == 1
+
+
+def test_a_first_page_a_late_one_and_one_out_of_turn_look_anew() -> None:
+    """Nobody is shown the fleet of an older list."""
+    assert looks_for(("", 0), ("", 0)) == looks_for(("b", 0), ("", 0)) == 2
+    assert looks_for(("", 0), ("a", polling.PAGES_FOR)) == 2
+    assert looks_for(("", 0), ("b", 0)) == 2

@@ -9,7 +9,7 @@ from edge.trust import Ledger
 from hub.api import rows
 from hub.fleet import devices, neighbours
 from hub.store.state import FleetView
-from tests.support import builders
+from tests.support import builders, steps
 from tests.support.builders import NOW, Device, enrolled, ledger_of, signed
 from tests.support.fleets import heard, shelf_of, standings
 
@@ -315,3 +315,15 @@ def test_who_hears_whom_is_listed_by_site_with_the_way_it_takes() -> None:
     assert (row.node, row.peer, row.state, row.path) == ("n1", "n2", "alive", "peer")
     assert rows.neighbours(view(standings=fleet), row.site) == (row,)
     assert rows.neighbours(view(standings=fleet), "elsewhere") == ()
+
+
+def test_a_deployment_more_is_no_further_look_at_the_fleet() -> None:
+    """Its line costs the same, however many devices there are."""
+
+    def work(deployments: int, size: int) -> int:
+        made = (signed(builders.deployment(f"d{e}")) for e in range(deployments))
+        one = view().standings["n1"]
+        here = view(*made, standings={f"n{each}": one for each in range(size)})
+        return steps.taken(lambda: rows.deployments(here))
+
+    assert work(3, 50) - work(1, 50) == work(3, 5) - work(1, 5)
