@@ -9,7 +9,7 @@
 """
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from itertools import combinations
+from itertools import product
 
 from msgspec import Struct
 
@@ -59,18 +59,17 @@ def between(
     first = sites.relay.port
     every = range(first, min(first + PORTS_MAX, PORT_MAX + 1))
     ports = {k: v for k, v in _ports(sites.last).items() if v in every}
-    free = iter([port for port in every if port not in ports.values()])
-    for one, other in combinations(sorted(sites.members), 2):
-        there = _called(sites, deployments, opened, one, other)
-        here = _called(sites, deployments, opened, other, one)
-        ends = _door(sites, one, other), _door(sites, other, one)
-        if not (there or here) or None in ends:
-            continue
+    free = sorted(set(every) - set(ports.values()), reverse=True)
+    calls = _calls(sites, deployments, opened)
+    for one, other in sorted({(min(pair), max(pair)) for pair in calls}):
         is_full = any(len(found.get(e, ())) >= DOORS_MAX for e in (one, other))
-        port = 0 if is_full else ports.get((one, other)) or next(free, 0)
-        if not port:
+        if is_full or not (free or (one, other) in ports):
             continue
-        near, far = (each for each in ends if each)
+        near, far = _door(sites, one, other), _door(sites, other, one)
+        if near is None or far is None:
+            continue
+        port = ports.get((one, other)) or free.pop()
+        there, here = calls.get((one, other), ()), calls.get((other, one), ())
         made = _made(sites, (one, near), (other, far), port, (there, here))
         for site, door in zip((one, other), made, strict=True):
             found.setdefault(site, []).append(door)
@@ -99,6 +98,26 @@ def _made(
             services=called,
             welcome=welcome,
         )
+
+
+def _calls(
+    sites: Sites, deployments: Mapping[str, Deployment], opened: frozenset[Workload]
+) -> dict[tuple[str, str], tuple[str, ...]]:
+    """Return what one site may call at another, where that is anything.
+
+    Sites that run the same are asked about once: 500 of them are 250,000 pairs.
+    """
+    alike: dict[frozenset[Workload], list[str]] = {}
+    for site in sites.members:
+        alike.setdefault(sites.running.get(site, frozenset()), []).append(site)
+    serving = [names for runs, names in alike.items() if runs & opened]
+    return {
+        (at, there): services
+        for near, far in product(alike.values(), serving)
+        if (services := _called(sites, deployments, opened, near[0], far[0]))
+        for at, there in product(near, far)
+        if at != there
+    }
 
 
 def _called(

@@ -90,17 +90,14 @@ def _may_hold(
         return False
     if held is None:
         return not workload.sites or site in workload.sites
-    return site in _sites(ledger, held, Slot(slot))
+    return _is_home(ledger, held, slot, site)
 
 
-def _sites(ledger: Ledger, held: Holding, slot: Slot) -> set[str]:
-    """Return where a slot is at home: at its holder's, and where a plan names it."""
-    planned = {
-        site
-        for site, plan in ledger.plans.items()
-        if any(each.slot == slot for each in plan.slots)
-    }
-    return planned | {ledger.site_of(ledger.names.get(held.node, ""))}
+def _is_home(ledger: Ledger, held: Holding, slot: str, site: str) -> bool:
+    """Return whether a slot's holder is at a site, or the plan there names it."""
+    plan = ledger.plans.get(site)
+    is_planned = plan is not None and any(each.slot == slot for each in plan.slots)
+    return is_planned or site == ledger.site_of(ledger.names.get(held.node, ""))
 
 
 def _place(status: ReplicaStatus) -> ReplicaPlace:

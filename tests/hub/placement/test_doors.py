@@ -6,7 +6,7 @@ from edge.documents import schemas
 from edge.model import Serve
 from hub.placement import doors
 from hub.placement.doors import Meeting, Sites
-from tests.support import builders
+from tests.support import builders, steps
 from tests.support.builders import Device, enrolled, ledger_of
 from tests.support.fleets import heard, standings
 
@@ -110,3 +110,15 @@ def test_without_a_port_the_others_keep_theirs(monkeypatch):
     assert found.keys() == {"0", "a"}
     last = {"a": replace(builders.plan(A1, A2), doors=(made()["a"][0],))}
     assert made(members=members, running=running, last=last).keys() == {"a", "b"}
+
+
+def test_twice_as_many_sites_that_call_one_are_twice_the_work():
+    """Each decision asks this, and 500 sites are 125,000 pairs."""
+
+    def work(count):
+        shops = [f"b{each}" for each in range(count)]
+        members = MEMBERS | dict.fromkeys(shops, MEMBERS["b"])
+        running = RUNNING | dict.fromkeys(shops, RUNNING["b"])
+        return steps.taken(lambda: made(members=members, running=running))
+
+    assert work(100) < 2.1 * work(50)
