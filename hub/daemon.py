@@ -51,6 +51,8 @@ DATABASE, LOCK = "hub.db", "hub.lock"
 FILES_MAX = 65_536
 """Files and connections at a time, as in the unit; a shell's 1,024 are what one address
 may have of connections alone (`hub.fleet.rates.Crowd`)."""
+GARBAGE_AFTER = 10_000
+"""Objects; at Python's 700 a decision has a large fleet searched several times."""
 FLUSH_EVERY = 1.0
 """Seconds until what devices said is on disk; they would say it again."""
 DECIDE_EVERY = 60.0
@@ -97,6 +99,7 @@ async def _live(settings: Settings) -> bool:
         keeping.load(desk.history, settings.state, time.time(), say)
         # What is here now stays: looking for garbage among it holds up every answer.
         gc.freeze()
+        gc.set_threshold(GARBAGE_AFTER)
         await _serve(settings, desk)
         await desk.flush()
         return desk.replaced.is_set()

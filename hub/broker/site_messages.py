@@ -9,6 +9,7 @@
   that is sent ahead, once, and kept nowhere: 250 devices would need 100 MB.
 """
 
+import math
 from collections.abc import Iterable, Iterator, Mapping
 
 from msgspec import Struct
@@ -24,6 +25,9 @@ from hub.fleet.retained import Wanted
 
 LARGE = 60
 """Devices of a site, beyond which the broker keeps the plan alone."""
+SPARE_MAX = 10
+"""Documents that stay beside a plan although the device holds them. Each is a kilobyte
+of the broker's memory, and of every new connection."""
 Bases = Mapping[str, frozenset[str]]
 """Digest of a plan → digests of what it rests on."""
 
@@ -58,6 +62,7 @@ def wanted(library: Library, standing: Standing, plan: Plan | None) -> Wanted:
         documents=(*found, kept) if is_kept else (kept,),
         ahead=() if is_kept else found,
         spare=frozenset(each.digest for each in held.values()) | known,
+        spare_max=SPARE_MAX if is_kept else math.inf,
         rank=messages.PLAN if _is_strict(library.ledger, plan) else messages.LATER,
     )
 

@@ -10,6 +10,7 @@
 """
 
 from collections.abc import Iterable, Iterator, Mapping
+from functools import lru_cache
 from typing import Literal, Protocol, TypeVar
 
 import msgspec
@@ -26,6 +27,8 @@ SILENT_FOR_MAX = 25 * 3600.0
 RETURN_WITHIN = 60.0
 """Seconds for a device to come back to a broker that started anew; devices try
 again within 5 s, a loaded broker takes a while to shake 10,000 hands."""
+SHARED_MAX = 16_384
+"""Words on neighbours that are kept once for all who say them: one for each device."""
 
 NodeState = Literal[
     "revoked", "pending", "offline", "drained", "cordoned", "not ready", "ready"
@@ -151,11 +154,28 @@ def common_schema(ledger: Ledger, heard: Mapping[str, Heard]) -> int:
     return min((schemas.newest(), *read))
 
 
-def take_in(report: Report, at: float, facts: Facts | None) -> Heard:
+def take_in(
+    report: Report, at: float, facts: Facts | None, before: Heard | None = None
+) -> Heard:
     """Return what is remembered of a report; ``facts`` are the last it told."""
-    doubts = tuple(each for each in report.neighbours if each.state != "alive")
-    labels = facts_labels(facts) if facts else {}
-    return Heard(report=report, at=at, facts=facts, labels=labels, doubts=doubts)
+    if before is not None and before.facts == facts:
+        labels = before.labels
+    else:
+        labels = facts_labels(facts) if facts else {}
+    neighbours = tuple(map(_shared, report.neighbours))
+    return Heard(
+        report=msgspec.structs.replace(report, neighbours=neighbours),
+        at=at,
+        facts=facts,
+        labels=labels,
+        doubts=tuple(each for each in neighbours if each.state != "alive"),
+    )
+
+
+@lru_cache(maxsize=SHARED_MAX)
+def _shared(said: Neighbour) -> Neighbour:
+    """Return the first of equal words: all of a site say the same of each other."""
+    return said
 
 
 def fold(ledger: Ledger, signals: Signals, now: float) -> dict[NodeName, Standing]:

@@ -16,6 +16,7 @@ number rose, in a report the hub hears live, proves that the device was well sin
 number before; the first one that is ever seen proves nothing yet.
 """
 
+from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Literal
 
@@ -116,11 +117,10 @@ def links(
     standings: Mapping[NodeName, Standing], beats: Mapping[str, Beat], now: float
 ) -> dict[NodeName, Contact]:
     """Return how every device is connected, by name."""
-    sites: dict[str, _Site] = {}
+    sites: dict[str, _Site] = defaultdict(_Site)
     for standing in standings.values():
         if not standing.is_revoked:
-            site = sites.setdefault(standing.site, _Site())
-            site.devices[standing.device] = standing
+            sites[standing.site].devices[standing.device] = standing
     found: dict[NodeName, Contact] = {}
     for site in sites.values():
         _listen(site)

@@ -2,7 +2,7 @@
 
 - A topic whose message says what is wanted is left alone. So is one that says more, as
   long as the receiver holds the surplus: a device that just took in a deployment is
-  not woken to be told that it did.
+  not woken to be told that it did. A large surplus may be worth that.
 - What a topic holds is unknown after a reconnect (the broker may have been wiped): then
   it is set again, or cleared.
 - What is too much for every device's topic is not kept there: it is sent ahead, once,
@@ -13,6 +13,7 @@ Performing a plan and planning again gives an empty plan.
 """
 
 import hashlib
+import math
 from collections.abc import Iterator, Mapping
 
 from msgspec import Struct
@@ -35,6 +36,8 @@ class Wanted(Struct, frozen=True, kw_only=True):
     """In the place of documents: a message that is none."""
     spare: frozenset[str] = frozenset()
     """Digests that may stay in the message because the receiver holds them."""
+    spare_max: float = math.inf
+    """How many of them."""
     rank: int = 0
     """Order of sending; lower is earlier."""
 
@@ -121,5 +124,6 @@ def _is_satisfied(wanted: Wanted, holds: tuple[str, ...] | None) -> bool:
     return (
         frozenset(digests) <= frozenset(holds)
         and surplus <= wanted.spare
+        and len(surplus) <= wanted.spare_max
         and holds[-1:] == (digests or holds)[-1:]
     )

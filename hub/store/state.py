@@ -36,7 +36,8 @@ from hub.store.recovery import Recovery
 FLEET, ANCHOR = "fleet", "anchor"
 """Keys of the database's own values, set when an operator adopts the hub."""
 BASES_MAX = 2_000
-"""Plans whose basis is remembered; devices that hold an older one get everything."""
+"""Plans whose basis is remembered beside the newest of each site; devices that hold an
+older one get everything."""
 
 
 class FleetView(Struct, frozen=True, kw_only=True):
@@ -185,7 +186,7 @@ class State(Struct, kw_only=True):
         """Remember a device's newest report; facts it left out are as they were."""
         before = self.heard.get(report.device)
         told = facts or report.facts or (before.facts if before else None)
-        self.heard[report.device] = devices.take_in(report, at, told)
+        self.heard[report.device] = devices.take_in(report, at, told, before)
         seen = self.instances.get(report.device, ())
         self.instances[report.device] = enrolment.remembered(seen, report.instance)
 
@@ -214,8 +215,12 @@ class State(Struct, kw_only=True):
 
     def _remember_basis(self, plan: Plan, digest: str) -> None:
         self.bases[digest] = basis(self.ledger, self.shelf, plan)
-        while len(self.bases) > BASES_MAX:
-            del self.bases[next(iter(self.bases))]  # the oldest
+        if len(self.bases) > BASES_MAX + len(self.ledger.plans):
+            heads = self.ledger.heads
+            newest = {heads[each.stream].digest for each in self.ledger.plans.values()}
+            older = [each for each in self.bases if each not in newest]
+            for each in older[: BASES_MAX // 2]:
+                del self.bases[each]
 
 
 class Disk(Struct, frozen=True, kw_only=True):

@@ -2,6 +2,7 @@ import pytest
 from msgspec.structs import replace
 
 from edge.documents import schemas
+from edge.model import Facts, Neighbour
 from hub.fleet import devices
 from hub.fleet.devices import RETURN_WITHIN, SILENT_FOR_MAX, Presence, Signals
 from tests.support import builders
@@ -158,3 +159,17 @@ def test_devices_report_in_what_all_of_them_read() -> None:
     left = ledger_of((*enrolled(old, new), gone))
     assert devices.common_schema(left, told) == schemas.newest()
     assert devices.common_schema(left, {}) == schemas.newest()
+
+
+def test_what_reports_say_alike_is_kept_once() -> None:
+    """Nineteen neighbours are most of a report, and facts seldom change."""
+
+    def said(facts: Facts, before: devices.Heard | None = None) -> devices.Heard:
+        seen = (Neighbour(device="d-2", name="n2", state="alive"),)
+        return devices.take_in(builders.report(N1, neighbours=seen), NOW, facts, before)
+
+    first = said(builders.facts())
+    second = said(builders.facts(), first)
+    assert second.report.neighbours[0] is first.report.neighbours[0]
+    assert second.labels is first.labels
+    assert said(builders.facts(cpus=2), first).labels["fact.cpus"] == "2"

@@ -127,3 +127,12 @@ def test_what_is_sent_ahead_counts_as_given_until_it_is_forgotten() -> None:
     assert retained.plan((wish,), {"a": action.leaves}) == ()
     listed = wanted("a", "p", spare="d0 d1")
     assert retained.plan((listed,), {"a": action.leaves}) == ()
+
+
+def test_a_large_surplus_is_taken_off_the_broker() -> None:
+    """Twenty neighbours' documents for each of 10,000 devices are 200 MB."""
+    last = Kept(stream="plan/s", counter=(1,), digest="p", envelope=b"{}")
+    wish = Wanted(topic="t", documents=(last,), spare=frozenset("ab"), spare_max=1)
+    assert retained.plan((wish,), {"t": ("a", "p")}) == ()
+    (action,) = retained.plan((wish,), {"t": ("a", "b", "p")})
+    assert action.leaves == ("p",)

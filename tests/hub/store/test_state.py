@@ -148,3 +148,13 @@ def test_the_deadline_of_a_rollout_begins_anew_with_the_hub() -> None:
     found = again.rollouts["web"].memory
     assert (found.wave, found.is_timed, found.changing) == (1, False, SENT)
     assert found.is_rested
+
+
+def test_busy_sites_do_not_push_out_what_a_quiet_ones_plan_rests_on() -> None:
+    """Its devices would be sent each other's documents again."""
+    here = restored(*enrolled(N1))
+    here.take_own(builders.plan(N1, site="quiet"), "quiet", b"")
+    for seq in range(1, state.BASES_MAX + 10):
+        here.take_own(builders.plan(seq=seq), str(seq), b"")
+    assert "quiet" in here.bases
+    assert len(here.bases) <= state.BASES_MAX
