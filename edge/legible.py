@@ -78,6 +78,8 @@ def _sign(text: str, line: int, column: int) -> str:
 
 def plain(text: str) -> str:
     """Return one line of as many characters, with a mark for each that might act."""
+    if text.isprintable():
+        return text
     return "".join(each if each.isprintable() else INSTEAD for each in text)
 
 

@@ -10,6 +10,7 @@ from edge.api.deployments import DeploymentRow
 from edge.api.nodes import NodeRow, ReplicaRow
 from edge.ctl.commands import listing, maintenance
 from edge.ctl.commands.listing import Listing
+from edge.ctl.fleet import strangers
 from edge.ctl.fleet.fleet import DEVICES, Fleet, open_fleet
 from edge.ctl.options import DEPLOYMENTS, SELECTOR, Chosen, shared
 from edge.ctl.output import tables, terminal
@@ -116,14 +117,17 @@ def labelled(rows: Sequence[NodeRow], labels: Selectors) -> Sequence[NodeRow]:
     return device_rows.labelled(rows, wanted)
 
 
-def _name_strangers(opened: Fleet, rows: Iterable[NodeRow]) -> None:
+def _name_strangers(opened: Fleet, rows: Sequence[NodeRow]) -> None:
     """Say whom only the hub takes for a member.
 
     The documents are asked for after the rows: who joins just now is in both.
     """
-    opened.fetch(*DEVICES)
+    if len(rows) > strangers.FEW:
+        opened.fetch("revocation")
+    doubted = strangers.doubted(rows, opened.ledger)
+    opened.fetch(*(DEVICES if doubted is None else strangers.streams(doubted)))
     opened.warn()
-    for row in rows:
+    for row in (each for each in rows if doubted is None or each.id in doubted):
         if row.state != "revoked" and row.id not in opened.ledger.members:
             who = f"{row.name} ({row.id})"
             terminal.tell(f"edgectl: no token of this fleet leads to {who}")

@@ -147,10 +147,11 @@ def _changes(
     where: Mapping[Slot, NodeName],
 ) -> Iterable[Change]:
     new = {each.name: each for each in after.workloads}
+    unplaced = {each.slot for each in placed.unplaced}
     for slot in sorted(placed.places.keys() | where.keys(), key=slot_order):
         workload = workload_of(slot)
         node, now = placed.places.get(slot, ""), where.get(slot, "")
-        if not node and any(each.slot == slot for each in placed.unplaced):
+        if not node and slot in unplaced:
             continue  # it is said why, where it matters
         yield Change(
             slot=slot,

@@ -24,7 +24,7 @@ from edge.web.patience import TimedAnswer, whole
 
 CONNECT_WITHIN = 5.0  # seconds
 ANSWER_WITHIN = 30.0  # seconds; a long poll adds what it asks for, size adds more
-BODY_MAX = 8 * 1024 * 1024  # bytes; a list of 10,000 devices has about 3 million
+BODY_MAX = 128 * 1024 * 1024  # bytes; 10,000 replicas have about 4 million
 RESTS_FOR = 30.0
 """Seconds after which a connection is not used again. The hub closes one that rests for
 75 s, while a person is asked perhaps, and what is posted is sent once only."""

@@ -35,14 +35,14 @@ class Log:
     def __init__(self, tell: Callable[[str], None] = terminal.tell) -> None:
         """Begin with nothing said."""
         self._tell = tell
-        self._said: tuple[str, ...] = ()
+        self._said: frozenset[str] = frozenset()
 
     def show(self, picture: Sequence[str], news: Sequence[str]) -> None:  # noqa: ARG002
         """Print the lines that were not there the last time."""
         for line in news:
             if line not in self._said:
                 self._tell(f"  {line}")
-        self._said = tuple(news)
+        self._said = frozenset(news)
 
 
 class Screen:

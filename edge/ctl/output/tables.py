@@ -71,14 +71,8 @@ def to_line(value: object) -> str:
 
 def table(titles: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
     """Return aligned columns; what is empty under a title is a dash."""
-    lines = [tuple(titles), *(_cells(titles, row) for row in rows)]
-    widths = [max(len(line[at]) for line in lines) for at in range(len(titles))]
-    return "\n".join(
-        GAP.join(
-            text.ljust(width) for text, width in zip(line, widths, strict=True)
-        ).rstrip()
-        for line in lines
-    )
+    columns = (_column(*each) for each in zip(titles, *rows, strict=True))
+    return "\n".join(GAP.join(line).rstrip() for line in zip(*columns, strict=True))
 
 
 def picked(row: object, fields: Iterable[str]) -> dict[str, Any]:
@@ -172,9 +166,12 @@ def event(found: Event, *, is_wide: bool = False) -> str:
     return f"{found.id:>7}  {line}" if is_wide else line
 
 
-def _cells(titles: Sequence[str], row: Sequence[str]) -> tuple[str, ...]:
-    pairs = zip(titles, row, strict=True)
-    return tuple(plain(text) or (NOTHING if title else "") for title, text in pairs)
+def _column(title: str, *texts: str) -> list[str]:
+    """Return a title and what stands under it, all of one width."""
+    empty = NOTHING if title else ""
+    cells = [title, *[plain(text) or empty for text in texts]]
+    width = max(map(len, cells))
+    return [each.ljust(width) for each in cells]
 
 
 def _why(row: ReplicaRow) -> str:

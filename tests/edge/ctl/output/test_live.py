@@ -54,3 +54,21 @@ def test_a_log_says_what_is_new():
 def test_without_a_terminal_it_is_a_log():
     """Under pytest nobody is at a terminal."""
     assert isinstance(live.view(), Log)
+
+
+def test_a_log_does_not_compare_each_line_with_all_others():
+    """A deploy to ten thousand devices has ten thousand lines."""
+    compared = []
+
+    class Line(str):
+        __slots__ = ()
+        __hash__ = str.__hash__
+
+        def __eq__(self, other):
+            compared.append(other)
+            return str.__eq__(self, other)
+
+    log = Log(lambda _: None)
+    for _ in range(2):
+        log.show((), [Line(each) for each in range(100)])
+    assert len(compared) <= 100

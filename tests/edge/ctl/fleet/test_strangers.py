@@ -1,0 +1,48 @@
+"""A list of a large fleet judges only what this machine has not judged before."""
+
+import pytest
+from msgspec.structs import replace
+
+from edge.api.nodes import NodeRow
+from edge.ctl.fleet import strangers
+from edge.trust import Head, Ledger
+
+ROWS = [
+    NodeRow(name=f"n{n}", id=f"d{n}", site="s", labels={}, state="ready", member="m")
+    for n in range(strangers.FEW + 2)
+]
+
+
+def remembering(rows, **more):
+    """The memory of a machine that has judged these."""
+    heads = {f"member/{row.id}": Head(counter=(1,), digest="m") for row in rows}
+    names = {row.name: row.id for row in rows}
+    return Ledger(fleet="shop", anchor="", heads=heads, names=names, **more)
+
+
+def test_a_fleet_that_is_as_it_was_costs_no_document():
+    """Two signatures a device would be most of the command's time."""
+    assert strangers.streams(strangers.doubted(ROWS, remembering(ROWS))) == ()
+
+
+def test_a_small_fleet_and_an_unknown_one_are_judged_whole():
+    """One question for all is cheaper then."""
+    assert strangers.doubted(ROWS[:3], remembering(ROWS[:3])) is None
+    assert strangers.doubted(ROWS, remembering(())) is None
+
+
+@pytest.mark.parametrize(
+    "other", [{"member": "x"}, {"node_version": 1}, {"name": "x"}, {"voucher": "v"}]
+)
+def test_a_device_that_is_listed_otherwise_is_judged(other):
+    """Other keys, another word on it, another name, a revoked token."""
+    rows = [replace(ROWS[0], **other), *ROWS[1:]]
+    found = strangers.doubted(rows, remembering(ROWS, closed=frozenset("v")))
+    assert strangers.streams(found) == ("voucher/", "member/d0", "node/d0")
+
+
+def test_who_is_new_missing_or_revoked_is_judged():
+    """A hub that invents, hides or keeps a device is found out."""
+    assert strangers.doubted(ROWS, remembering(ROWS[1:])) == {"d0"}
+    assert strangers.doubted(ROWS[1:], remembering(ROWS)) == {"d0"}
+    assert strangers.doubted(ROWS, remembering(ROWS, gone=frozenset({"d0"}))) == {"d0"}
