@@ -137,7 +137,7 @@ def _hour(hour: int, rng: Random) -> bytes:
     for at in range(begins_at, begins_at + block.BLOCK_FOR, int(block.POINT_FOR)):
         for workload in WORKLOADS:
             front = f"{workload}/" if workload else ""
-            for key, span in _figures(workload, at, rng).series.items():
+            for key, span in figures_until(workload, at, rng).series.items():
                 block.add(rows, front + key, at, span)
     return block.pack(rows)
 
@@ -160,7 +160,7 @@ def _join(stage: Stage, name: str, join: str) -> None:
             return
 
 
-def _figures(workload: str, at: float, rng: Random) -> Stretch:
+def figures_until(workload: str, at: float, rng: Random) -> Stretch:
     """Return what was measured until a moment, in as many samples as on a LAN."""
     series: Mapping[str, stretches.Span] = {}
     for _ in range(SAMPLES):
@@ -194,7 +194,7 @@ async def _measure(puppet: Puppet, rng: Random, said: Counter[str]) -> None:
     while True:
         for each in WORKLOADS:
             leaf = f"{messages.WORKLOAD}/{each}" if each else messages.SYSTEM
-            told = _figures(each, time.time(), rng)
+            told = figures_until(each, time.time(), rng)
             await puppet.tell(leaf, messages.write(told))
             said[each] += 1
         await asyncio.sleep(PACE.telemetry_every)

@@ -54,6 +54,11 @@ def cpu(pids: Iterable[int]) -> float:
     return sum(_times(pid, OWN_TIMES) + _times(pid, CHILDRENS_TIMES) for pid in pids)
 
 
+def own_cpu(pid: int) -> float:
+    """Return the seconds that a process has used itself."""
+    return _times(pid, OWN_TIMES)
+
+
 def children_cpu(pid: int) -> float:
     """Return the seconds of the children of ``pid`` that have ended."""
     return _times(pid, CHILDRENS_TIMES)
