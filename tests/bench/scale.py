@@ -183,7 +183,7 @@ def _played(devices: int, idle_for: float) -> list[Figure]:
         with meter.work("idle"):
             time.sleep(idle_for)
         meter.weigh("enrolled and changed")
-        size = sum(each.stat().st_size for each in site.state.glob("hub.db"))
+        size = (site.state / "hub.db").stat().st_size
         meter.note("database a device", size / devices, "B")
         _restart(meter, "broker killed", lambda: _kill_broker(meter))
         site.stop()
@@ -261,13 +261,12 @@ def _kill_broker(meter: Meter) -> None:
 
 
 def _restart(meter: Meter, what: str, begin: Callable[[], None]) -> None:
-    waits: list[float] = []
     began_at, due = time.time(), meter.tally["connections"] + meter.devices
 
     def is_over() -> bool:
-        asked_at = time.monotonic()
-        _edgectl("get", "deployments")
-        waits.append(time.monotonic() - asked_at)
+        with meter.step(f"{what}, get deployments meanwhile"):
+            _edgectl("get", "deployments")
+        measure.progress(f"{meter.tally['connected']} devices are connected")
         if meter.tally["connections"] < due or meter.tally["connected"] < meter.devices:
             return False
         with open_fleet() as opened:
@@ -277,7 +276,6 @@ def _restart(meter: Meter, what: str, begin: Callable[[], None]) -> None:
     with meter.work(what):
         begin()
         _until("all devices are back", is_over, ASK_EVERY)
-    meter.values[f"{what}, get deployments meanwhile", "s"] = waits
     meter.weigh(what)
 
 
