@@ -63,7 +63,7 @@ def test_an_example_in_toml_is_read_by_what_it_is_for(place: str, text: str) -> 
     if "name = " not in text.partition("[")[0]:
         missing = WHOLE if "[workload." not in text else WHOLE.partition("[")[0]
         text = missing + text
-    if "image = " not in text:
+    if "image = " not in text and "disk = " not in text:
         text = text.replace("]\n", ']\nimage = "registry.example/web:1"\n', 1)
     assert manifest.parse(text, file=place).workloads
 

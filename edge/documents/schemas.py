@@ -139,6 +139,7 @@ SINCE: dict[Feature, int] = {
     Feature(ReplicaStatus, "state", values=("ready", "done")): 8,
     Feature(Workload, "scale"): 9,
     Feature(ReplicaStatus, "job"): 9,
+    Feature(Workload, "disk"): 9,  # and with it the sizes of volumes
 }
 """Feature → the schema number that has it. Rows are added, and never changed."""
 

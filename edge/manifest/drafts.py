@@ -47,6 +47,9 @@ class Draft:
     ports_line: int = field(default=0, compare=False)
     is_exposed: bool = False
     """Whether it serves the ports that its image names as well."""
+    disk: str = ""
+    """What a virtual machine boots from, as written; ``image`` is QEMU's then."""
+    disk_line: int = field(default=0, compare=False)
 
     @property
     def name(self) -> str:
@@ -103,7 +106,8 @@ class Manifest:
 
 def images(manifest: Manifest) -> tuple[str, ...]:
     """Return each image the manifest names, once, sorted."""
-    return tuple(sorted({draft.image for draft in manifest.workloads}))
+    found = {name for each in manifest.workloads for name in (each.image, each.disk)}
+    return tuple(sorted(found - {""}))
 
 
 def resolve(manifest: Manifest, images: Mapping[str, Image]) -> tuple[Workload, ...]:
@@ -113,11 +117,14 @@ def resolve(manifest: Manifest, images: Mapping[str, Image]) -> tuple[Workload, 
     `ManifestError` for an image that is not in it.
     """
     for draft in manifest.workloads:
-        if draft.image not in images:
-            problem = f'cannot run "{draft.image}": nobody resolved it to a digest'
-            raise image_error(manifest, draft.image, problem)
+        for name in filter(None, (draft.image, draft.disk)):
+            if name not in images:
+                problem = f'cannot run "{name}": nobody resolved it to a digest'
+                raise image_error(manifest, name, problem)
     return tuple(
-        msgspec.structs.replace(draft.template, image=images[draft.image])
+        msgspec.structs.replace(
+            draft.template, image=images[draft.image], disk=images.get(draft.disk)
+        )
         for draft in manifest.workloads
     )
 
@@ -128,11 +135,17 @@ def image_error(manifest: Manifest, image: str, problem: str) -> ManifestError:
     For whoever asks the registry: "no such image" belongs to a line of the file.
     """
     for draft in manifest.workloads:
-        if draft.image == image:
-            path = f"{manifest.section}.{draft.name}.image"
-            return ManifestError(
-                problem, path=path, file=manifest.file, line=draft.line
-            )
+        if image not in {draft.image, draft.disk}:
+            continue
+        key, line = "image", draft.line
+        if image == draft.disk:
+            key, line = "disk", draft.disk_line
+        elif draft.disk:
+            key = "qemu"
+            problem += f"; `edgectl image qemu {image.partition('@')[0]}` makes it"
+            problem += ', and qemu = "…" names another'
+        path = f"{manifest.section}.{draft.name}.{key}"
+        return ManifestError(problem, path=path, file=manifest.file, line=line)
     return ManifestError(problem, file=manifest.file)
 
 

@@ -4,6 +4,7 @@ import re
 
 import msgspec
 
+from edge import machines
 from edge.manifest import kernel, parts, rollout, scalars
 from edge.manifest.fields import Table, converted, list_of
 from edge.model import (
@@ -130,13 +131,14 @@ def health(table: Table) -> Health | None:
         problem = 'cannot probe over the network with network = "none"'
         raise inner.error(probes[0], f"{problem}: write health = {{ command = [ … ] }}")
     seconds = scalars.duration
+    starts_for = machines.START_PERIOD if "disk" in table else 0.0
     return Health(
         http=inner.read("http", parts.http, ""),
         tcp=inner.read("tcp", parts.tcp, ""),
         command=command(inner, "command"),
         every=inner.read("every", seconds(*PROBE_EVERY), default.every),
         timeout=inner.read("timeout", seconds(*PROBE_TIMEOUT), default.timeout),
-        start_period=inner.read("start_period", seconds(*START_PERIOD), 0.0),
+        start_period=inner.read("start_period", seconds(*START_PERIOD), starts_for),
         fail_after=inner.read("fail_after", scalars.whole(1, 1000), default.fail_after),
     )
 

@@ -10,6 +10,7 @@ import re
 
 import msgspec
 
+from edge import machines
 from edge.manifest import kernel, mounts, parts, references, scalars, sections, texts
 from edge.manifest.drafts import UNRESOLVED, Draft
 from edge.manifest.fields import Place, Table, converted
@@ -45,6 +46,7 @@ GIVEN_TO_RUNS = GIVEN | {"EDGE_ATTEMPT", "EDGE_RUN"}
 # "" is a field; a sentence answers a word people know from other tools.
 KEYS = {
     **{field.name: "" for field in msgspec.structs.fields(Workload)},
+    "qemu": "",
     "name": "the workload's name is in its header, [workload.NAME]",
     "values": "write @{label} in `env` or in a file; labels give the value",
     "args": "write `command`",
@@ -85,9 +87,7 @@ DEFAULT = Workload(name="default", image=UNRESOLVED)
 def draft(name: str, table: Table, deployment: str) -> Draft:
     """Return workload ``name`` as written in ``table``; raise `ManifestError`."""
     table.allow(KEYS)
-    if "image" not in table:
-        raise table.place.error('cannot run it without an image: write image = "…"')
-    table.read("image", references.reference, None)
+    image, disk = _images(table)
     template = Workload(
         name=name,
         image=UNRESOLVED,
@@ -120,7 +120,7 @@ def draft(name: str, table: Table, deployment: str) -> Draft:
         hours=sections.hours(table),
         init=table.read("init", scalars.flag, default=True),
         stop_signal=table.read("stop_signal", kernel.stop_signal, ""),
-        stop_after=table.read("stop_after", scalars.duration(*STOP_AFTER), 10.0),
+        stop_after=_stop_after(table),
         takers=table.read("takers", scalars.whole(0, TAKERS_MAX), 2),
         tmpfs=mounts.tmpfs(table),
         shm_size=table.read("shm_size", scalars.size(SHM_MIN), 0),
@@ -132,17 +132,49 @@ def draft(name: str, table: Table, deployment: str) -> Draft:
         log=sections.log(table),
         telemetry=table.read("telemetry", scalars.flag, default=False),
     )
-    template = _among_others(table, template, deployment)
+    template = _as_machine(table, _among_others(table, template, deployment))
     _refuse_fact_secrets(table, template)
     _refuse_open_secrets(table, template)
     return Draft(
-        image=str(table.content["image"]),
+        image=image,
+        disk=disk,
         template=_regular(table, template),
         files=texts.files(table),
-        line=table.place.at("image").line,
+        line=table.place.at("qemu" if disk else "image").line,
+        disk_line=table.place.at("disk").line,
         ports_line=table.place.at("ports").line,
         is_exposed=sections.EXPOSED in table.items("serves", lambda each: each),
     )
+
+
+def _images(table: Table) -> tuple[str, str]:
+    """Return the name of its image, and that of its disk or ""."""
+    if "disk" in table:
+        from edge.manifest.machines import guests  # noqa: PLC0415 - few have any
+
+        return guests.images(table)
+    if "qemu" in table:
+        problem = "cannot use `qemu` without `disk`: it runs virtual machines"
+        raise table.error("qemu", f'{problem}; leave it out, or write disk = "…"')
+    if "image" not in table:
+        raise table.place.error('cannot run it without an image: write image = "…"')
+    table.read("image", references.reference, None)
+    return str(table.content["image"]), ""
+
+
+def _stop_after(table: Table) -> float:
+    usual = machines.STOP_AFTER if "disk" in table else DEFAULT.stop_after
+    return table.read("stop_after", scalars.duration(*STOP_AFTER), usual)
+
+
+def _as_machine(table: Table, template: Workload) -> Workload:
+    """Return a workload that boots from a disk, if it names one."""
+    if "disk" not in table:
+        return template
+    from edge.manifest.machines import guests  # noqa: PLC0415 - few have any
+
+    guests.check(table, template)
+    return msgspec.structs.replace(template, disk=UNRESOLVED)
 
 
 def _among_others(table: Table, template: Workload, deployment: str) -> Workload:

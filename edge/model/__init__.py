@@ -31,6 +31,7 @@ from edge.names import (
 MIB = 1024 * 1024
 MESSAGE_MAX = 256 * 1024
 """Bytes of a message that a function is run for."""
+QEMU_MEMORY = 96 * MIB  # what a virtual machine takes beside its guest's own
 
 Failover = Literal["available", "strict", "none"]
 Rejoin = Literal["keep_original", "keep_taker", "keep_longest"]
@@ -128,6 +129,8 @@ class Volume(Value, frozen=True):
     source: Text
     target: Text
     read_only: bool = False
+    size: Bytes = 0
+    """Bytes of the disk that it is to a virtual machine."""
 
 
 class Tmpfs(Value, frozen=True):
@@ -338,6 +341,13 @@ class Workload(Value, frozen=True):
     """None: always."""
     scale: Scale | None = None
     """Where set, `replicas` is the least number, and the hub may add to it."""
+    disk: Image | None = None
+    """What a virtual machine boots from; `image` is QEMU's then."""
+
+    @property
+    def images(self) -> tuple[Image, ...]:
+        """Return all that a device fetches for it."""
+        return (self.image, self.disk) if self.disk else (self.image,)
 
     @property
     def reserved(self) -> int:
@@ -348,7 +358,7 @@ class Workload(Value, frozen=True):
         """
         kept = sum(each.size for each in self.tmpfs) + self.shm_size
         log = self.log.size if self.log and self.log.keep == "memory" else 0
-        return (self.resources.memory or kept) + log
+        return (self.resources.memory or kept) + log + QEMU_MEMORY * bool(self.disk)
 
 
 class ReplicaPlace(Value, frozen=True):

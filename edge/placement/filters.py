@@ -19,7 +19,7 @@ import msgspec
 from msgspec.structs import replace
 
 from edge.documents import schemas
-from edge.model import MIB, Resources, Workload
+from edge.model import MIB, Image, Resources, Workload
 from edge.names import Slot
 from edge.placement import devices, platforms, ports, slot_kinds, values
 from edge.placement.views import GIB, Load, NodeView, free_memory
@@ -140,9 +140,16 @@ def _works(ask: Ask, node: NodeView, _load: Load) -> str | None:
 
 
 def _runs_image(ask: Ask, node: NodeView, _load: Load) -> str | None:
-    found = platforms.chosen(ask.workload.image.platforms, node.architecture)
+    image, disk = ask.workload.image, ask.workload.disk
+    if disk is None:
+        return _runs("image", image, node)
+    return _runs("disk", disk, node) or _runs("QEMU's image", image, node)
+
+
+def _runs(what: str, image: Image, node: NodeView) -> str | None:
+    found = platforms.chosen(image.platforms, node.architecture)
     if found is None:
-        return f"image has no {node.architecture}" if node.is_known else None
+        return f"{what} has no {node.architecture}" if node.is_known else None
     if platforms.is_unread(found) and 0 < node.schema < platforms.UNREAD_SINCE:
         before = f"images signed before the fleet had {node.architecture}"
         return f"its edge-node is too old for {before}: upgrade it"

@@ -10,7 +10,7 @@ from types import MappingProxyType
 
 import msgspec
 
-from edge.model import Image, PlatformImage
+from edge.model import Image, PlatformImage, Workload
 
 SINCE = 3
 """The schema number of the first devices that run images for older variants."""
@@ -31,6 +31,22 @@ def chosen(
     """Return the image that a machine runs, None if there is none for it."""
     known = {each.architecture: each for each in platforms}
     return next((known[each] for each in runs(architecture) if each in known), None)
+
+
+def wanted(
+    workload: Workload, architecture: str
+) -> dict[str, tuple[Image, PlatformImage]]:
+    """Return what a machine fetches for a workload, by image ID.
+
+    Nothing where one of its images is not made for that machine.
+    """
+    found = {}
+    for image in workload.images:
+        platform = chosen(image.platforms, architecture)
+        if platform is None:
+            return {}
+        found[platform.image_id] = (image, platform)
+    return found
 
 
 def unread(architecture: str, manifest: str) -> PlatformImage:

@@ -39,10 +39,20 @@ from edge.registry import access as accesses
 from edge.registry import challenges, refusals
 from edge.registry.access import ANYBODY, Access
 from edge.registry.challenges import BASIC, AuthChallenge
-from edge.registry.connection import Answer, HttpConnection, Origin, follow, origin
+from edge.registry.connection import (
+    Answer,
+    Body,
+    HttpConnection,
+    Origin,
+    follow,
+    origin,
+)
 from edge.web import proxies
 
 OK, PARTIAL, UNAUTHORISED, OUT_OF_RANGE = 200, 206, 401, 416
+CREATED, ACCEPTED = 201, 202
+READ, WRITTEN = (OK, PARTIAL, OUT_OF_RANGE), (CREATED, ACCEPTED)
+WRITES = ("POST", "PUT")
 REDIRECTS = frozenset({301, 302, 303, 307, 308})
 ROUNDS_MAX = 6  # questions for one answer: a login, and a few redirects
 INDEX_TYPES = (
@@ -162,9 +172,36 @@ class Client:
             answer.take_time()
             yield _opened(answer, offset)
 
+    def put_blob(self, repository: str, digest: str, body: Body, size: int) -> None:
+        """Upload a blob of ``size`` bytes, in one piece."""
+        path = f"/v2/{repository}/blobs/uploads/"
+        with self._asked("POST", path, repository, {}) as answer:
+            answer.whole()
+            at, place = follow(self._at, path, answer.header("Location"))
+        place += f"{'&' if '?' in place else '?'}digest={digest}"
+        said = {"Content-Type": "application/octet-stream", "Content-Length": str(size)}
+        if at == self._at and repository in self._logins:
+            said["Authorization"] = self._logins[repository]
+        with self._exchange(at, "PUT", place, said, body) as answer:
+            if answer.status != CREATED:
+                raise self._refused(answer, path)
+            answer.whole()
+
+    def put_manifest(self, repository: str, reference: str, made: RawManifest) -> None:
+        """Have a tag or digest stand for a manifest, or for an index."""
+        path = f"/v2/{repository}/manifests/{quote(reference, safe=':')}"
+        said = {"Content-Type": made.media_type}
+        with self._asked("PUT", path, repository, said, made.body) as answer:
+            answer.whole()
+
     @contextmanager
     def _asked(
-        self, method: str, path: str, repository: str, headers: Mapping[str, str]
+        self,
+        method: str,
+        path: str,
+        repository: str,
+        headers: Mapping[str, str],
+        body: Body = None,
     ) -> Iterator[Answer]:
         """Ask, log in where that is wanted, and follow where the registry points."""
         at, place, said = self._at, path, dict(headers)
@@ -175,7 +212,7 @@ class Client:
                 said["Authorization"] = login
             else:  # another host gets no login of ours: blobs often live there
                 said.pop("Authorization", None)
-            with self._exchange(at, method, place, said) as answer:
+            with self._exchange(at, method, place, said, body) as answer:
                 if (
                     answer.status == UNAUTHORISED
                     and at == self._at
@@ -188,7 +225,7 @@ class Client:
                 if answer.status in REDIRECTS:
                     at, place = follow(at, place, answer.header("Location"))
                     continue
-                if answer.status not in {OK, PARTIAL, OUT_OF_RANGE}:
+                if answer.status not in (WRITTEN if method in WRITES else READ):
                     raise self._refused(answer, path)
                 yield answer
                 return
@@ -201,7 +238,7 @@ class Client:
         method: str,
         path: str,
         headers: Mapping[str, str],
-        body: bytes | None = None,
+        body: Body = None,
     ) -> Iterator[Answer]:
         """Ask one server; its connection is kept if the answer was read to its end."""
         connection, answer = self._idle.pop(at, None), None

@@ -6,7 +6,7 @@ body take as long as it takes, as long as something comes.
 
 import http.client
 import ssl
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from typing import NamedTuple, Self
 from urllib.parse import urljoin, urlsplit
 
@@ -20,6 +20,8 @@ SILENCE_MAX = 60.0  # seconds without a byte, after which a line counts as broke
 PLACE_SHOWN = 200  # characters
 BODY_MAX = 4 * 1024 * 1024  # bytes; distribution-spec, "pushing manifests"
 PORTS = {"https": 443, "http": 80}
+Body = bytes | Iterable[bytes] | None
+"""What is sent; pieces have to come anew each time that they are asked for."""
 
 
 class NoTls(Unreachable):
@@ -169,7 +171,7 @@ class HttpConnection:
         method: str,
         path: str,
         headers: Mapping[str, str],
-        body: bytes | None = None,
+        body: Body = None,
     ) -> Answer:
         """Return the answer to a question; read its body before the next."""
         said = {"User-Agent": "tutti", **self._headers, **headers}

@@ -6,12 +6,14 @@ who reaches them, what they wait for and when a job is due: that shapes no conta
 
 import msgspec
 
-from edge.model import PlatformImage, Resources, Run, Workload
+from edge import machines
+from edge.model import Image, PlatformImage, Resources, Run, Workload
 
 _FIELDS = {each.name: each for each in msgspec.structs.fields(Workload)}
 UNLIMITED: Resources = _FIELDS["resources"].default
 """The default itself: msgspec leaves out no other that is equal to it, and containers
 are known by what it writes."""
+ANY_IMAGE = Image(reference="", digest="", platforms=())
 
 
 def is_kept(one: Workload, other: Workload) -> bool:
@@ -19,11 +21,12 @@ def is_kept(one: Workload, other: Workload) -> bool:
 
     The other one's image may be there for more architectures.
     """
-    there = {each.architecture: each for each in other.image.platforms}
-    has_same_image = all(
-        _is_same(each, there.get(each.architecture)) for each in one.image.platforms
-    )
-    return has_same_image and shape(one) == shape(other)
+    return shape(one) == shape(other) and all(map(_is_in, one.images, other.images))
+
+
+def _is_in(one: Image, other: Image) -> bool:
+    there = {each.architecture: each for each in other.platforms}
+    return all(_is_same(each, there.get(each.architecture)) for each in one.platforms)
 
 
 def _is_same(one: PlatformImage, other: PlatformImage | None) -> bool:
@@ -49,7 +52,7 @@ def shape(workload: Workload) -> tuple[Workload, bool]:
         sites=(),
         health=None,
         takers=0,
-        serves=(),
+        serves=machines.forwarded(workload) if workload.disk else (),
         aliases=(),
         calls=(),
         accepts=(),
@@ -61,9 +64,8 @@ def shape(workload: Workload) -> tuple[Workload, bool]:
         # What is in them comes into the container that there is.
         files=dict.fromkeys(workload.files, "") if workload.reload else workload.files,
         resources=_made_with(workload.resources),
-        image=msgspec.structs.replace(
-            workload.image, reference="", tag="", digest="", platforms=()
-        ),
+        image=ANY_IMAGE,
+        disk=ANY_IMAGE if workload.disk else None,
     )
     return made, workload.failover == "strict"
 

@@ -38,6 +38,7 @@ from edge.rollout import replacement
 from node.containers import secret_mounts
 from node.containers.config import config_mounts, run_mounts
 from node.containers.logs import log_config
+from node.containers.machines import machine_spec
 from node.containers.network import joining
 from node.containers.network.joining import Joint
 from node.containers.replica import Attempt, Replica
@@ -125,8 +126,12 @@ def name(replica: Replica) -> str:
 
 def image_id(replica: Replica, architecture: str) -> str:
     """Return the signed image ID for an architecture, "" if there is none."""
-    found = platforms.chosen(replica.workload.image.platforms, architecture)
-    return found.image_id if found else ""
+    return next(iter(image_ids(replica, architecture)), "")
+
+
+def image_ids(replica: Replica, architecture: str) -> tuple[str, ...]:
+    """Return the IDs of all that it needs: its image, then a machine's disk."""
+    return tuple(platforms.wanted(replica.workload, architecture))
 
 
 def digest(replica: Replica, host: Host) -> str:
@@ -134,7 +139,9 @@ def digest(replica: Replica, host: Host) -> str:
     shape, is_strict = replacement.shape(replica.workload)
     fence = replica.term if is_strict else 0
     place = [replica.deployment, replica.slot, image_id(replica, host.architecture)]
-    if secret_mounts.variables(replica.workload.secrets.values()):
+    if replica.workload.disk:  # a guest gets its secrets when it boots
+        place += [*image_ids(replica, host.architecture), replica.secrets]
+    elif secret_mounts.variables(replica.workload.secrets.values()):
         place.append(replica.secrets)  # a program reads its variables once
     device = [host.fleet, host.node, host.secrets]
     parts = (RENDERING, shape, is_strict, fence, place, device)
@@ -208,7 +215,11 @@ def render(
     spec |= _restart(replica)
     joined = joining.render(replica, joint)
     merged = {key: _joined(spec.get(key), each) for key, each in joined.items()}
-    return _with_hardware(spec | merged, workload, known)
+    spec = _with_hardware(spec | merged, workload, known)
+    if workload.disk:
+        disk = image_ids(replica, host.architecture)[-1]
+        return machine_spec.render(spec, workload, disk)
+    return spec
 
 
 def folder(asked: Tmpfs) -> bytes:
@@ -251,7 +262,7 @@ def _with_hardware(
     spec: dict[str, Any], workload: Workload, known: Known
 ) -> dict[str, Any]:
     """Add what a container gets of this device, and what lets it read that."""
-    hardware = passthrough.render(workload.devices, known)
+    hardware = passthrough.render(known if workload.disk else workload.devices, known)
     if workload.security.read_only:
         hardware["mounts"].append(_shared_memory(spec))
     has_binds = any(each["Type"] == "bind" for each in hardware["mounts"])

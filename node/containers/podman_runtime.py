@@ -45,6 +45,7 @@ from node.containers.container_spec import Host
 from node.containers.covers import Shown
 from node.containers.ends.last_runs import LastRuns, Run
 from node.containers.logs.log_folders import LogFolders
+from node.containers.machines.machine_spec import DISK_LABEL
 from node.containers.network import cable
 from node.containers.network.cables import Cables
 from node.containers.network.ipv6 import OwnNetwork
@@ -168,7 +169,7 @@ class PodmanRuntime:
         if replica.attempt:
             await asyncio.to_thread(run_files.prepare, self._host.handed, replica)
         places = self._private.covers(replica.workload)
-        known = devfs.known(replica.workload.devices)
+        known = devfs.given(replica.workload)
         joint = self.cables.joint(replica, container_spec.name(replica))
         spec = container_spec.render(replica, self._host, places, known, joint)
         if secret_mounts.variables(replica.workload.secrets.values()):
@@ -340,7 +341,8 @@ class PodmanRuntime:
         return Sighting(
             containers=tuple(ours),
             images=here,
-            used=frozenset(image_store.with_prefix(entry.image_id) for entry in listed),
+            used=frozenset(image_store.with_prefix(entry.image_id) for entry in listed)
+            | {each.disk_id for each in ours if each.disk_id},
             foreign=len(listed) - len(ours),
         )
 
@@ -363,6 +365,7 @@ class PodmanRuntime:
             term=identity.term,
             spec="" if devfs.have_moved(identity.devices) else identity.spec,
             image_id=image_store.with_prefix(entry.image_id),
+            disk_id=labels.get(DISK_LABEL, ""),
             state=entry.state,
             pid=entry.pid,
             is_alive=processes.is_alive(entry.pid, entry.id),
@@ -395,6 +398,7 @@ class PodmanRuntime:
         except RuntimeFailure:
             # Its image may be gone: the next look asks instead of remembering.
             self._images.doubt(image_store.with_prefix(spec["image"]))
+            self._images.doubt(spec["labels"].get(DISK_LABEL, ""))
             if not self._was_half_made(spec["name"]):
                 raise
             answer = self._api.call(request)

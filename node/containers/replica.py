@@ -118,6 +118,8 @@ class Container(Struct, frozen=True, kw_only=True):
     """Which attempt of which run it was made for; None for what runs for ever."""
     exited_at: int = 0
     """As `started_at`, 0 for none: a power cut leaves it so."""
+    disk_id: str = ""
+    """The image that a virtual machine boots from."""
 
     @property
     def is_running(self) -> bool:

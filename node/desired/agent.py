@@ -306,8 +306,8 @@ class Agent:
         )
 
     def _has_image(self, replica: Replica) -> bool:
-        image = container_spec.image_id(replica, self.facts.architecture)
-        return image in self.here.images
+        images = container_spec.image_ids(replica, self.facts.architecture)
+        return bool(images) and self.here.images.issuperset(images)
 
     def _replicas(self, places: Iterable[ReplicaPlace]) -> tuple[Replica, ...]:
         proved = self.staged.trials.book.proved

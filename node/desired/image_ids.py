@@ -57,6 +57,8 @@ class ImageIds:
                 workload=msgspec.structs.replace(
                     each.workload,
                     image=platforms.identified(each.workload.image, self._ids),
+                    disk=each.workload.disk
+                    and platforms.identified(each.workload.disk, self._ids),
                 ),
             )
             for each in replicas

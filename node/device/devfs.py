@@ -10,6 +10,8 @@ from collections.abc import Iterable, Iterator
 from pathlib import Path
 
 from edge.errors import ConfigError
+from edge.machines import KVM
+from edge.model import Workload
 from edge.placement import devices
 from edge.placement.devices import EVERYWHERE
 from node.device import passthrough
@@ -63,6 +65,13 @@ def find(name: str, root: Path) -> Found | None:
         problem = f"cannot give {name} to a container: it is no character device"
         raise ConfigError(f"{problem}; mount it, and name its folder in `volumes`")
     return None
+
+
+def given(workload: Workload) -> dict[str, Found | None]:
+    """Return the devices of a workload as `known` does; a guest gets KVM if it can."""
+    if workload.disk is None:
+        return known(workload.devices)
+    return {name: found for name, found in known([KVM]).items() if found}
 
 
 def known(words: Iterable[str]) -> dict[str, Found | None]:

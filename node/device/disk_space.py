@@ -28,14 +28,20 @@ class Room(Struct, frozen=True, kw_only=True):
     disk_total: int = 0
 
 
-def problem(room: Room, workload: Workload, needed: int = UNKNOWN_IMAGE) -> str:
+def problem(
+    room: Room,
+    workload: Workload,
+    needed: int = UNKNOWN_IMAGE,
+    image: Image | None = None,
+) -> str:
     """Return why ``workload`` must not be fetched now, "" if it may.
 
-    ``needed`` is what its image takes. A memory limit may exceed what is free at this
-    moment (the old revision still runs, and gives its own back), never what the device
-    has.
+    ``needed`` is what its image takes, or ``image`` of several. A memory limit may
+    exceed what is free at this moment (the old revision still runs, and gives its own
+    back), never what the device has.
     """
-    if short := shortage(room, workload.image, needed):
+    image = image or workload.image
+    if short := shortage(room, image, needed):
         return short
     if workload.resources.memory > room.memory_total:
         return (
@@ -45,7 +51,7 @@ def problem(room: Room, workload: Workload, needed: int = UNKNOWN_IMAGE) -> str:
         )
     if room.memory_available < MEMORY_RESERVE:
         return (
-            f"cannot fetch {workload.image.reference}: {_mib(room.memory_available)} "
+            f"cannot fetch {image.reference}: {_mib(room.memory_available)} "
             f"of memory are free and {_mib(MEMORY_RESERVE)} are needed to unpack it"
         )
     return ""

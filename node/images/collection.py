@@ -16,7 +16,6 @@ from msgspec.structs import replace
 
 from edge.errors import StoreError
 from edge.names import Digest, Short
-from node.containers import container_spec
 from node.containers.actions import Pull
 from node.containers.replica import Replica
 from node.containers.runtime import Runtime
@@ -134,7 +133,7 @@ class Collection(Struct, kw_only=True):
             proved=agent.staged.trials.book.proved,
             id_of=agent.image_ids.of,
         )
-        images = {container_spec.image_id(e, self.architecture) for e in replicas}
+        images = needed.of(replicas, self.architecture)
         short = max((self.sizes.get(each, 0) for each in images), default=0)
         need = replace(needed.need(held, self.architecture, used), disk=short)
         partial.sweep(self.stock.folder, needed.awaited(need, used, room))

@@ -149,7 +149,7 @@ class Mending(Struct, kw_only=True):
         images = {SHA256 + each for each in damage.images}
         why = "its image is damaged"
         for each in (await self.runtime.observe(())).containers:
-            if each.image_id not in images:
+            if images.isdisjoint((each.image_id, each.disk_id)):
                 continue
             if each.is_running:
                 stop = Stop(slot=each.slot, container=each.id, reason=why)

@@ -70,6 +70,15 @@ class Ripe(Struct, frozen=True, kw_only=True):
     wake_at: float | None = None
 
 
+def of(replicas: Iterable[Replica], architecture: str) -> set[str]:
+    """Return the IDs of all images of replicas."""
+    return {
+        image
+        for each in replicas
+        for image in container_spec.image_ids(each, architecture)
+    }
+
+
 def need(held: Held, architecture: str, used: Iterable[str] = ()) -> Need:
     """Return what must stay; ``used`` are the images of all containers that are."""
     here = {each.deployment for each in held.places}
@@ -79,7 +88,7 @@ def need(held: Held, architecture: str, used: Iterable[str] = ()) -> Need:
     ]
     needed = {
         *used,
-        *(container_spec.image_id(each, architecture) for each in held.replicas),
+        *of(held.replicas, architecture),
         *map(
             held.id_of,
             _images((*newest, *(each for each in revisions if each)), architecture),
@@ -152,5 +161,4 @@ def _is_proved(newest: Deployment, held: Held) -> bool:
 def _images(deployments: Iterable[Deployment], architecture: str) -> Iterator[str]:
     for deployment in deployments:
         for workload in deployment.workloads:
-            if found := platforms.chosen(workload.image.platforms, architecture):
-                yield found.image_id
+            yield from platforms.wanted(workload, architecture)

@@ -32,7 +32,7 @@ from node.desired.agent import Agent
 from node.desired.here import Here
 from node.desired.wakeup import Bell
 from node.device.disk_space import Room
-from node.images import mending
+from node.images import mending, needed
 from node.images.collection import KEY, Collection
 from node.images.fetching import Fetching
 from node.images.mending import FAILURES, Mending
@@ -311,11 +311,11 @@ class Work(Struct, kw_only=True):
     ) -> None:
         """Have the image looked at of what keeps failing: the disk may be the cause."""
         for each in replicas:
-            image = container_spec.image_id(each, self.host.architecture)
+            images = container_spec.image_ids(each, self.host.architecture)
             failures = (
                 plan.history[each.key].failures if each.key in plan.history else 0
             )
-            is_due = self.mending.is_due(image, failures, now)
+            is_due = any(self.mending.is_due(one, failures, now) for one in images)
             if is_due and each.slot not in self._condemning:
                 self._condemning.add(each.slot)
                 group.create_task(self._examine(each))
@@ -328,17 +328,15 @@ class Work(Struct, kw_only=True):
 
     async def _mended(self, replica: Replica) -> bool:
         """Return whether an image was damaged; then all begins anew with another."""
-        image_id = container_spec.image_id(replica, self.host.architecture)
-        if not self.mending.is_due(image_id, FAILURES, self.clock()):
-            return False
-        image = replica.workload.image
-        platform = next(e for e in image.platforms if e.image_id == image_id)
-        pull = Pull(image=image, platform=platform, reason="damaged")
-        if not await self.mending.mend(pull, self.clock()):
-            return False
-        self._history = {}
-        self.bell.look()
-        return True
+        wanted = platforms.wanted(replica.workload, self.host.architecture)
+        for image_id, (image, platform) in wanted.items():
+            pull = Pull(image=image, platform=platform, reason="damaged")
+            is_due = self.mending.is_due(image_id, FAILURES, self.clock())
+            if is_due and await self.mending.mend(pull, self.clock()):
+                self._history = {}
+                self.bell.look()
+                return True
+        return False
 
     async def _last_lines(self, replica: Replica) -> str:
         spec = container_spec.digest(replica, self.host)
@@ -355,11 +353,9 @@ class Work(Struct, kw_only=True):
             return
         self.bell.wants_look = False  # what happens from here on is for the next look
         shown = self._flight.look()
-        images = {
-            container_spec.image_id(each, self.host.architecture) for each in replicas
-        }
+        images = needed.of(replicas, self.host.architecture)
         try:
-            sighting = await self.runtime.observe(images - {""})
+            sighting = await self.runtime.observe(images)
         except EdgeError:
             self.bell.wants_look = True
             raise

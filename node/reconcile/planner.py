@@ -21,6 +21,7 @@ from msgspec.structs import replace
 
 from edge.model import ReplicaStatus
 from edge.names import Slot
+from edge.placement import platforms
 from node.containers import container_spec
 from node.containers.actions import Action, Create, Pull, Wipe
 from node.containers.container_spec import Host
@@ -199,8 +200,7 @@ class _Scene:
         """Return one ruling for each image that is missing, by image ID."""
         wanted: dict[str, list[Replica]] = {}
         for replica in replicas:
-            image_id = container_spec.image_id(replica, self.host.architecture)
-            wanted.setdefault(image_id, []).append(replica)
+            wanted.setdefault(self._lacking(replica) or "", []).append(replica)
         return {each: self._pull(each, wanted[each]) for each in sorted(wanted)}
 
     def ahead(
@@ -224,8 +224,7 @@ class _Scene:
         One at a time, by a device that is idle.
         """
         for slot, replica in self.spares.items():
-            image_id = container_spec.image_id(replica, self.host.architecture)
-            if image_id not in self.observed.sighting.images or slot in self.slots:
+            if self._lacking(replica) is not None or slot in self.slots:
                 continue
             key = f"{SPARE}{slot}"
             create = Create(
@@ -246,8 +245,7 @@ class _Scene:
         An elder is in the status of the copy that it runs beside.
         """
         if step.needs_image:
-            image_id = container_spec.image_id(replica, self.host.architecture)
-            step = self._fetching(step, pulls[image_id])
+            step = self._fetching(step, pulls[self._lacking(replica) or ""])
         job = self.observed.jobs.get(replica.slot)
         shown = (step.state, step.is_healthy)
         if shown != trail.shown:
@@ -307,6 +305,9 @@ class _Scene:
         same = {key, _other(key), f"{SPARE}{key}"}
         return not same.isdisjoint(self.observed.busy)
 
+    def _lacking(self, replica: Replica) -> str | None:
+        return standby.lacking(replica, self.observed.sighting.images, self.host)
+
     def _is_another(self, elder: Replica, newer: Replica | None) -> bool:
         """Return whether an elder asks for another container than the newer copy."""
         if newer is None:
@@ -354,8 +355,7 @@ class _Scene:
             others=tuple(sorted(others, key=lambda each: each.name)),
             neighbours=tuple(each for each in neighbours if each.is_running),
             going=self.going,
-            has_image=container_spec.image_id(replica, self.host.architecture)
-            in sighting.images,
+            has_image=self._lacking(replica) is None,
             provided=self.observed.provided,
             excess=self.observed.excess.get(current.id, "") if current else "",
             verdict=verdict,
@@ -383,17 +383,15 @@ class _Scene:
         key = f"{PULL}{image_id}"
         trail = self._trail(key, about)
         workload = replicas[0].workload
+        image, platform = platforms.wanted(workload, self.host.architecture)[image_id]
         room = self.observed.room
         needed = self.observed.sizes.get(image_id, disk_space.UNKNOWN_IMAGE)
-        problem = disk_space.problem(room, workload, needed) if room else ""
+        problem = disk_space.problem(room, workload, needed, image) if room else ""
         if problem:
             trail = replace(trail, problem=problem)
             return _Ruling(key=key, trail=trail, wake_at=self.now + ROOM_AGAIN)
-        platform = next(
-            each for each in workload.image.platforms if each.image_id == image_id
-        )
         reason = f"{about.replace(',', ', ')} needs it"
-        pull = Pull(image=workload.image, platform=platform, reason=reason)
+        pull = Pull(image=image, platform=platform, reason=reason)
         return self._paced(_Ruling(key=key, trail=trail, actions=(pull,)))
 
     def _fetching(self, step: Step, pull: _Ruling) -> Step:

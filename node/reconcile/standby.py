@@ -18,8 +18,13 @@ def missing_images(
     standbys: Iterable[Replica], here: AbstractSet[str], host: Host
 ) -> dict[str, Replica]:
     """Return the images that are not here, each with one that will need it."""
-    found = {container_spec.image_id(e, host.architecture): e for e in standbys}
-    return {image: each for image, each in found.items() if image and image not in here}
+    return {image: each for each in standbys if (image := lacking(each, here, host))}
+
+
+def lacking(replica: Replica, here: AbstractSet[str], host: Host) -> str | None:
+    """Return the image to fetch next: None if all are here, "" if none would run."""
+    wanted = container_spec.image_ids(replica, host.architecture) or ("",)
+    return next((each for each in wanted if each not in here), None)
 
 
 def spares(standbys: Iterable[Replica], own: AbstractSet[Slot]) -> dict[Slot, Replica]:

@@ -291,7 +291,7 @@ def test_the_known_keys_are_the_models_fields() -> None:
     """Except the name, which is in the header, and the labels, which are in texts."""
     known = {key for key, advice in workloads.KEYS.items() if not advice}
     fields = {field.name for field in msgspec.structs.fields(Workload)}
-    assert known == fields - {"name", "values", "scale"}
+    assert known == fields - {"name", "values", "scale"} | {"qemu"}
 
 
 @pytest.mark.parametrize("key", [key for key, word in workloads.KEYS.items() if word])

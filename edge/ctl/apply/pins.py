@@ -10,7 +10,7 @@ from collections.abc import Iterable, Mapping
 from edge import manifest
 from edge.ctl.output import toml
 from edge.documents import Deployment
-from edge.manifest import Draft, Manifest, reading, scalars
+from edge.manifest import Manifest, reading, scalars
 from edge.manifest.fields import Place, Source, Table, converted
 from edge.registry import access
 
@@ -41,7 +41,8 @@ def text(pins: Pins) -> str:
 def taken(wanted: Iterable[Manifest], tried: Iterable[Deployment]) -> Pins:
     """Return the digests that deployments have for the tags of manifests."""
     known: dict[str, set[str]] = {}
-    for image in (each.image for one in tried for each in one.workloads):
+    workloads = (each for one in tried for each in one.workloads)
+    for image in (image for each in workloads for image in each.images):
         known.setdefault(f"{image.reference}:{image.tag}", set()).add(image.digest)
     found = {}
     for written in wanted:
@@ -58,15 +59,19 @@ def taken(wanted: Iterable[Manifest], tried: Iterable[Deployment]) -> Pins:
 def pinned(written: Manifest, pins: Pins) -> Manifest:
     """Return a manifest with a digest behind each tag; raise for one that has none."""
 
-    def fixed(draft: Draft) -> Draft:
-        if not (tag := _tag(draft.image)):
-            return draft
+    def fixed(name: str) -> str:
+        if not name or not (tag := _tag(name)):
+            return name
         if tag not in pins:
             problem = f"cannot use {tag}: it is not in {NAME}; run `edgectl pin` first"
-            raise manifest.image_error(written, draft.image, problem)
-        return dataclasses.replace(draft, image=f"{tag}@{pins[tag]}")
+            raise manifest.image_error(written, name, problem)
+        return f"{tag}@{pins[tag]}"
 
-    return dataclasses.replace(written, workloads=tuple(map(fixed, written.workloads)))
+    drafts = (
+        dataclasses.replace(each, image=fixed(each.image), disk=fixed(each.disk))
+        for each in written.workloads
+    )
+    return dataclasses.replace(written, workloads=tuple(drafts))
 
 
 def _tag(image: str) -> str:

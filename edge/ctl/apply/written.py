@@ -18,7 +18,7 @@ from edge.placement import slot_kinds
 from edge.rollout import strategies
 from edge.rollout.shapes import WHOLE, Rollout, Wave
 
-HEAD = ("image", "replicas", "every", "failover")
+HEAD = ("image", "disk", "qemu", "replicas", "every", "failover")
 """What stands first; the rest follows in the order of the reference."""
 
 
@@ -60,6 +60,12 @@ def _workload(found: Workload, names: Mapping[str, str]) -> dict[str, Any]:
     for name in ("name", "values"):
         said.pop(name, None)
     said["image"] = _image(found.image)
+    if found.disk:
+        said["disk"], said["qemu"] = _image(found.disk), said.pop("image")
+        said.pop("security", None)
+        said["stop_after"] = found.stop_after  # a container's defaults are not its own
+        if found.health:
+            said["health"]["start_period"] = found.health.start_period
     if found.every:
         said.pop("replicas", None)
         if slot_kinds.is_bound(found):

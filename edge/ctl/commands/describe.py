@@ -85,8 +85,8 @@ def _deployment(
 
 def _workload(found: Workload) -> Iterator[str]:
     """Yield its image, and every field that says something."""
-    yield f"workload {found.name}: {difference.image(found.image)}"
-    bare = Workload(name=found.name, image=found.image)
+    yield f"workload {found.name}: {difference.image(found.disk or found.image)}"
+    bare = Workload(name=found.name, image=found.image, disk=found.disk)
     for field in difference.fields(bare, found):
         yield f"  {field.path} = {field.after or 'nothing'}"
 

@@ -6,11 +6,13 @@ from contextlib import nullcontext
 
 import click
 
-from edge.ctl.fleet.fleet import open_fleet
+from edge.api.nodes import ReplicaRow
+from edge.ctl.fleet.fleet import Fleet, open_fleet
 from edge.ctl.hub import paths
 from edge.ctl.options import DEPLOYMENTS, Chosen, shared
 from edge.ctl.output.exits import Ended, Exit
 from edge.ctl.remote import calling, console, targets
+from edge.machines import CONSOLE
 from edge.remote.bodies import Execute
 
 
@@ -18,7 +20,7 @@ from edge.remote.bodies import Execute
 @click.option("--stdin", "-i", "has_input", is_flag=True, help="Pass this input on.")
 @click.option("--tty", "-t", "has_terminal", is_flag=True, help="Give it a terminal.")
 @click.argument("workload", shell_complete=DEPLOYMENTS)
-@click.argument("command", nargs=-1, required=True, metavar="-- COMMAND…")
+@click.argument("command", nargs=-1, metavar="-- COMMAND…")
 @shared
 def execute(
     chosen: Chosen,
@@ -32,15 +34,18 @@ def execute(
 
     WORKLOAD is a deployment, a workload or a replica: web, web/nginx, web/nginx.2.
     With -it you have a shell: `edgectl exec -it web -- sh`. Nobody on the way can read
-    along.
+    along. Without COMMAND, open the console of a virtual machine; Ctrl-] leaves it.
     """
     if has_terminal and not (sys.stdin.isatty() and has_input):
         problem = "cannot give a terminal without one here; leave -t out, or add -i"
         raise Ended(Exit.USAGE, problem)
-    words = command[1:] if command[0] == "--" else command
+    words = command[1:] if command[:1] == ("--",) else command
     with open_fleet(chosen.context) as opened:
         opened.ask_ahead(*paths.reaching(workload), calls=1)
         row = targets.one(calling.replicas(opened, workload), workload)
+        if not words:
+            _check_console(opened, row)
+            words, has_input, has_terminal = (CONSOLE,), True, sys.stdin.isatty()
         body = Execute(
             slot=row.slot,
             command=words,
@@ -55,3 +60,14 @@ def execute(
                 if has_input:
                     console.feed(stream)
                 return console.show(stream, is_raw=has_terminal)
+
+
+def _check_console(opened: Fleet, row: ReplicaRow) -> None:
+    """Raise unless a replica is a virtual machine."""
+    opened.fetch(f"deployment/{row.deployment}")
+    signed = opened.ledger.deployments.get(row.deployment)
+    workloads = signed.workloads if signed else ()
+    if not any(each.disk for each in workloads if each.name == row.workload):
+        problem = f"cannot open a console of {row.slot}: it is no virtual machine"
+        advice = f"name a command, as in `edgectl exec -it {row.slot} -- sh`"
+        raise Ended(Exit.USAGE, f"{problem}; {advice}")

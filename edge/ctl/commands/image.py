@@ -10,6 +10,7 @@ import click
 
 import edge
 from edge.ctl.commands.image_flash import flash_image
+from edge.ctl.commands.image_machines import push_disk, qemu
 from edge.ctl.commands.image_run import run
 from edge.ctl.fleet.fleet import PORT
 from edge.ctl.home import contexts
@@ -55,6 +56,8 @@ def image() -> None:
 
 image.add_command(run)
 image.add_command(flash_image)
+image.add_command(qemu)
+image.add_command(push_disk)
 
 
 @image.command("list")

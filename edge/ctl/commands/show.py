@@ -160,8 +160,9 @@ def _signed(opened: Fleet, rows: Iterable[DeploymentRow]) -> Sequence[dict[str, 
 
 def _line(signed: Deployment, row: DeploymentRow | None) -> dict[str, Any]:
     images = {
-        f"{each.image.reference}:{each.image.tag}".rstrip(":")
+        f"{image.reference}:{image.tag}".rstrip(":")
         for each in signed.workloads
+        for image in each.images
     }
     return {
         "name": signed.name,

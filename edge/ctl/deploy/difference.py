@@ -93,6 +93,8 @@ def serve(found: Serve) -> str:
 
 def volume(found: Volume) -> str:
     """Return a volume as a manifest has it."""
+    if found.size:
+        return f"{found.source}:{units.size(found.size)}"
     return f"{found.source}:{found.target}{':ro' if found.read_only else ''}"
 
 
@@ -155,6 +157,8 @@ def _flat(value: object, prefix: str = "") -> dict[str, object]:
             found |= _flat(each, f"{path}.")
         else:
             found[path] = each
+    if isinstance(value, Workload) and value.disk:
+        found["qemu"] = found.pop("image")
     return found
 
 

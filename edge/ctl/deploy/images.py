@@ -69,7 +69,22 @@ class Images:
                     self._written, name, image.problem
                 ) from image
             images[name] = indexes.merged(image, known, old)
+        self._check_disks(images, logins)
         return self._with_exposed(manifest.resolve(self._written, images), logins)
+
+    def _check_disks(
+        self, images: Mapping[str, Image], logins: Mapping[str, Access]
+    ) -> None:
+        """Raise for a new ``disk`` that is some other image."""
+        newest = self._opened.ledger.deployments.get(self._written.name)
+        seen = [each.disk for each in newest.workloads] if newest else []
+        for name in sorted({each.disk for each in self._written.workloads} - {""}):
+            if images[name] not in seen and self._desk.lacks_disk(images[name], logins):
+                problem = (
+                    f"cannot boot {name}: it has no file under /disk; push one with "
+                    "`edgectl image disk`, or write `image` for a container"
+                )
+                raise manifest.image_error(self._written, name, problem)
 
     def _with_exposed(
         self, workloads: tuple[Workload, ...], logins: Mapping[str, Access]
@@ -79,13 +94,17 @@ class Images:
         ids = {
             each.name: next(
                 one.image_id
-                for one in each.image.platforms
+                for one in (each.disk or each.image).platforms
                 if not platforms.is_unread(one)
             )
             for each in workloads
             if each.name in wanted
         }
-        pairs = {(e.image.reference, ids[e.name]) for e in workloads if e.name in ids}
+        pairs = {
+            ((e.disk or e.image).reference, ids[e.name])
+            for e in workloads
+            if e.name in ids
+        }
         found = self._desk.exposed(pairs, logins) if pairs else {}
         return tuple(
             replace(each, serves=indexes.served(each.serves, found[ids[each.name]]))
@@ -107,7 +126,8 @@ class Images:
     def _signed(self) -> tuple[Image, ...]:
         """Return the images that the newest version of the deployment has."""
         newest = self._opened.ledger.deployments.get(self._written.name)
-        return tuple(each.image for each in newest.workloads) if newest else ()
+        workloads = newest.workloads if newest else ()
+        return tuple(image for each in workloads for image in each.images)
 
 
 def _architectures(nodes: Iterable[NodeRow]) -> frozenset[str]:

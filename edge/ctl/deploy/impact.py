@@ -19,6 +19,7 @@ from edge.ctl.deploy.plan import Change, Plan
 from edge.ctl.output import units
 from edge.documents import Deployment, schemas
 from edge.legible import few
+from edge.machines import KVM
 from edge.model import Workload
 from edge.names import NodeName, Slot, replica_of
 from edge.placement import Held, NodeView, slot_kinds
@@ -119,7 +120,7 @@ def told(plan: Plan, ground: Ground) -> Plan:
         course=tuple(_course(staged, ground)),
         losses=tuple(_losses(staged, ground)),
         shortages=some(_memory_shortages(staged, ground)),
-        notes=(*staged.notes, *_unread(staged, ground)),
+        notes=(*staged.notes, *_unread(staged, ground), *_emulated(staged, ground)),
     )
 
 
@@ -135,6 +136,18 @@ def _unread(plan: Plan, ground: Ground) -> Iterator[str]:
     if old and plan.is_new_version:
         why = f"the edge-node there is too old for `{name}`: upgrade it"
         yield f"what {few(old)} runs stays at the version before: {why}"
+
+
+def _emulated(plan: Plan, ground: Ground) -> Iterator[str]:
+    """Yield where a virtual machine runs without the processor's help."""
+    for name in sorted(each.name for each in ground.after.workloads if each.disk):
+        there = {NodeName(each.node) for each in plan.changes if each.workload == name}
+        views = (ground.nodes[each] for each in sorted(there & ground.nodes.keys()))
+        slow = [
+            each.name for each in views if each.is_known and KVM not in each.devices
+        ]
+        if slow:
+            yield f"{name}: no {KVM} on {few(slow)}: it is emulated, and much slower"
 
 
 def _staged(ground: Ground, change: Change) -> Change:

@@ -24,6 +24,7 @@ Layers = Mapping[str, int]
 """Digest of a layer → its compressed size in bytes."""
 Sizes = Mapping[str, Layers | None]
 """Digest of a manifest → its layers, None where no registry said."""
+Pulled = list[tuple[Image, PlatformImage]]
 
 
 def images(plan: Plan, ground: Ground) -> tuple[tuple[str, str], ...]:
@@ -31,7 +32,8 @@ def images(plan: Plan, ground: Ground) -> tuple[tuple[str, str], ...]:
     found = {
         (image.reference, platform.manifest)
         for each in plan.changes
-        for image, platform in _both(ground, each)
+        for side in _both(ground, each)
+        for image, platform in side
     }
     return tuple(sorted(found))
 
@@ -52,18 +54,16 @@ def priced(plan: Plan, ground: Ground, sizes: Sizes) -> Plan:
     )
 
 
-def _both(ground: Ground, change: Change) -> Iterator[tuple[Image, PlatformImage]]:
-    """Yield the new image of a slot and, where it takes its place, the old one."""
+def _both(ground: Ground, change: Change) -> tuple[Pulled, Pulled]:
+    """Return the new images of a slot and, where they take their place, the old."""
     if change.kind in UNTOUCHED or _is_there(ground, change):
-        return
-    images = [ground.new[change.workload].image]
-    was = ground.was(change)
-    if change.kind == "changed" and was is not None:
-        images.append(was.image)
-    for image in images:
-        found = _platform(ground, change, image)
-        if found is not None:
-            yield image, found
+        return [], []
+    was = ground.was(change) if change.kind == "changed" else None
+    new, old = (
+        [(e, found) for e in images if (found := _platform(ground, change, e))]
+        for images in (ground.new[change.workload].images, was.images if was else ())
+    )
+    return new, old
 
 
 def _is_there(ground: Ground, change: Change) -> bool:
@@ -71,7 +71,7 @@ def _is_there(ground: Ground, change: Change) -> bool:
     was = ground.was(change)
     if change.kind != "changed" or was is None:
         return False
-    return was.image == ground.new[change.workload].image
+    return was.images == ground.new[change.workload].images
 
 
 def _platform(ground: Ground, change: Change, image: Image) -> PlatformImage | None:
@@ -89,14 +89,16 @@ def _priced(
         return change
     if _is_there(ground, change):
         return msgspec.structs.replace(change, pull=0)
-    found = [sizes.get(each.manifest) for _, each in _both(ground, change)]
-    if not found or found[0] is None:
+    new, old = (
+        [sizes.get(each.manifest) for _, each in side] for side in _both(ground, change)
+    )
+    if not new or None in new:
         return change
     held = there.setdefault(change.node, set())
-    for old in found[1:]:
-        held.update(old or {})
-    pull = sum(size for layer, size in found[0].items() if layer not in held)
-    held.update(found[0])
+    held.update(layer for each in old for layer in each or {})
+    layers = {layer: size for each in new for layer, size in (each or {}).items()}
+    pull = sum(size for layer, size in layers.items() if layer not in held)
+    held.update(layers)
     return msgspec.structs.replace(change, pull=pull)
 
 

@@ -7,7 +7,7 @@ thread ends with the program.
 import os
 import threading
 from collections.abc import Callable, Collection, Iterable, Mapping
-from contextlib import suppress
+from contextlib import closing, suppress
 from pathlib import Path
 from typing import Generic, TypeVar
 from urllib.parse import urlsplit
@@ -122,6 +122,15 @@ class Desk:
             found = {each: lookup.exposed(name, each) for name, each in pairs}
             lookup.close()
             return found
+
+        return Task(ask).answer()
+
+    def lacks_disk(self, image: Image, fleet: Mapping[str, Access]) -> bool:
+        """Return whether an image is known to have no disk of a virtual machine."""
+
+        def ask() -> bool:
+            with closing(Lookup(self._entrance(fleet), self._remembered)) as lookup:
+                return lookup.lacks_disk(image.reference, image.platforms[0].manifest)
 
         return Task(ask).answer()
 

@@ -124,6 +124,11 @@ class Lookup:
         config = indexes.read(body, ConfigText).config
         return tuple(sorted((config.exposed_ports if config else None) or ()))
 
+    def lacks_disk(self, name: str, digest: str) -> bool:
+        """Return whether the layers of one manifest are known to hold no disk."""
+        registry, _, repository = name.partition("/")
+        return self._first(registry, repository, lambda found: found.lacks_disk(digest))
+
     def _first(
         self, registry: str, name: str, ask: Callable[["_Image"], Found]
     ) -> Found:
@@ -256,6 +261,16 @@ class _Image:
         return self._checked(
             digest, lambda: self._client.small_blob(self.repository, digest)
         )
+
+    def lacks_disk(self, digest: str) -> bool:
+        """Return whether no layer has a disk; each is read only as far as that."""
+        from edge.ctl.registry import disks  # few manifests have one
+
+        for layer in reversed(indexes.read(self.manifest(digest), ManifestText).layers):
+            with self._client.blob(self.repository, layer.digest) as blob:
+                if disks.may_be_in(blob.read):
+                    return False
+        return True
 
     def _checked(self, digest: str, ask: Callable[[], bytes]) -> bytes:
         kept = self._remembered.get(digest)

@@ -24,7 +24,8 @@ def places(deployments: Iterable[Deployment]) -> tuple[str, ...]:
         place
         for each in deployments
         for workload in each.workloads
-        for place in access.places(workload.image.reference)
+        for image in workload.images
+        for place in access.places(image.reference)
     }
     return tuple(sorted(found))
 
@@ -37,7 +38,7 @@ def pullers(
         _without_facts(workload)
         for each in deployments
         for workload in each.workloads
-        if name in access.places(workload.image.reference)
+        if any(name in access.places(image.reference) for image in workload.images)
     ]
     return tuple(
         device

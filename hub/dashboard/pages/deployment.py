@@ -59,6 +59,7 @@ class DeploymentPage(Struct, frozen=True, kw_only=True):
     more_unsettled: int
     differences: Sequence[Difference]
     steps: Sequence[Step]
+    machines: Sequence[str]
     versions: Sequence[tuple[Revision, Sign | None, str]]
 
 
@@ -97,6 +98,7 @@ def page(picture: Picture, name: str, clock: HubClock) -> DeploymentPage | None:
         if before
         else (),
         steps=tuple(_steps(row)) if is_staged else (),
+        machines=[f"{name}/{each.name}" for each in newest.workloads if each.disk],
         versions=tuple(_versions(row, kept)),
     )
 

@@ -60,6 +60,8 @@ def _fields(workload: Workload) -> dict[str, str]:
     told = msgspec.to_builtins(workload)
     usual = msgspec.to_builtins(Workload(name=workload.name, image=workload.image))
     told["image"] = _image(workload.image)
+    if workload.disk:
+        told["disk"], told["qemu"] = _image(workload.disk), told.pop("image")
     return {
         field: value
         for field, value in _flat("", told)

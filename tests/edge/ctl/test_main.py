@@ -124,7 +124,7 @@ PLANNING = ("edge.ctl.deploy.manifests", "edge.ctl.deploy.delivery")
     [
         (("deploy",), BESIDE_THE_HUB, 80),
         (("logs",), BESIDE_THE_HUB, 80),
-        (("deploy", *PLANNING), BESIDE_THE_DEVICES, 162),
+        (("deploy", *PLANNING), BESIDE_THE_DEVICES, 165),
     ],
 )
 def test_nobody_waits_for_modules_that_are_not_needed_yet(words, later, at_most):

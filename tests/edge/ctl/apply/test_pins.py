@@ -48,3 +48,13 @@ def test_a_damaged_file_is_refused(line):
     """As after a merge."""
     with pytest.raises(ManifestError, match=r"images\.lock:"):
         pins.parse(f"[images]\n{line}\n")
+
+
+def test_disk_and_qemu_of_a_machine_are_pinned():
+    """Production boots what staging booted."""
+    text = f'disk = "{WEB}:2"\nqemu = "{WEB}"\nresources.memory = "1GiB"'
+    own = manifest.parse(f'name = "a"\n[workload.a]\n{text}')
+    qemu, disk = (e.workloads[0].image for e in (running(ONE), running(TWO, "2")))
+    tried = replace(a.deployment(), workloads=(a.workload(image=qemu, disk=disk),))
+    made = pins.pinned(own, pins.taken([own], [tried]))
+    assert manifest.images(made) == (f"{WEB}:2@{TWO}", f"{WEB}:latest@{ONE}")

@@ -131,6 +131,7 @@ OTHERWISE = {
     "files": {"/etc/app.conf": "a = 1"},
     "values": ("table",),
     "reload": "HUP",
+    "disk": a.image(),
 }
 """Each field of a workload with another value than the default."""
 

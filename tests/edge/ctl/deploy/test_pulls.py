@@ -1,6 +1,6 @@
 """What devices have to fetch, layer by layer, and whether they have room."""
 
-from edge.ctl.deploy import pulls
+from edge.ctl.deploy import impact, pulls
 from edge.model import MIB, PlatformImage
 from edge.names import NodeName, Slot
 from tests.support import builders as a
@@ -146,3 +146,22 @@ def test_a_thousand_devices_ask_for_as_little_as_one():
     plan = stays(found, 1000)
     assert len(pulls.images(plan, found)) == 2
     assert pulls.priced(plan, found, SIZES).pulls[0].startswith("6000 MiB on 1000")
+
+
+def test_a_new_disk_counts_and_the_same_qemu_does_not():
+    """A virtual machine has two images."""
+    old, new = (
+        a.workload("web", image=OLD.image, disk=each.image, replicas=3)
+        for each in (OLD, NEW)
+    )
+    both = ground(version(1, old), next_version(new), *NODES)
+    assert fetched(pulls.priced(stays(both, 3), both, SIZES))["n1"] == 6
+
+
+def test_a_plan_names_the_devices_without_kvm():
+    """Before somebody wonders why it is slow."""
+    nodes = (view("n1", devices=("/dev/kvm",)), view("n2"))
+    till = a.workload("web", disk=OLD.image, replicas=2)
+    both = ground(version(1, OLD), next_version(till), *nodes)
+    notes = impact.told(stays(both, 2), both).notes
+    assert "web: no /dev/kvm on n2: it is emulated, and much slower" in notes

@@ -83,3 +83,11 @@ def test_there_is_no_page_of_no_deployment() -> None:
     hub = Hub()
     seen = picture.fold(hub.state, Backdrop(), hub.now)
     assert deployment.page(seen, "nope", HubClock(now=hub.now)) is None
+
+
+def test_virtual_machines_are_named_for_their_consoles() -> None:
+    """The hub cannot read those: the page has the commands."""
+    hub, till = Hub(), builders.workload("till", disk=builders.image())
+    hub.take(builders.deployment(version=2, workloads=(till, builders.workload())))
+    hub.decide()
+    assert page(hub).machines == ["web/till"]

@@ -1,0 +1,104 @@
+"""Images of one layer, written here and pushed: no container engine is needed.
+
+Times and owners are left out, so the same files give the same digest.
+Source: OCI image specification 1.0.
+"""
+
+import gzip
+import hashlib
+import tarfile
+from collections.abc import Iterator, Mapping
+from pathlib import Path
+
+import msgspec
+from msgspec import Struct
+
+from edge.errors import ImageError
+from edge.manifest import Reference
+from edge.registry import access
+from edge.registry.client import INDEX_TYPES, MANIFEST_TYPES, Client, RawManifest
+
+CONFIG = "application/vnd.oci.image.config.v1+json"
+LAYER = "application/vnd.oci.image.layer.v1.tar+gzip"
+CHUNK = 64 * 1024  # bytes; a slow line sends them before it counts as broken
+LEVEL = 4  # gzip's; above it, minutes buy little on a disk of gigabytes
+MODE = 0o755
+
+
+class Layer(Struct, frozen=True, kw_only=True):
+    """A compressed archive in a file."""
+
+    path: Path
+    digest: str
+    content: str
+    """The digest before it was compressed."""
+
+    def __iter__(self) -> Iterator[bytes]:
+        """Yield its bytes, each time from the start."""
+        with self.path.open("rb") as file:
+            while part := file.read(CHUNK):
+                yield part
+
+
+def pack(files: Mapping[str, Path], path: Path) -> Layer:
+    """Write a layer to ``path``; ``files`` says for each name in it what is there."""
+    try:
+        with (
+            path.open("wb") as file,
+            gzip.GzipFile("", "wb", LEVEL, file, mtime=0) as packed,
+            tarfile.open(fileobj=packed, mode="w") as archive,
+        ):
+            for folder in sorted({up for e in files for up in Path(e).parents[:-1]}):
+                entry = tarfile.TarInfo(str(folder))
+                entry.type, entry.mode = tarfile.DIRTYPE, MODE
+                archive.addfile(entry)
+            for name, source in sorted(files.items()):
+                entry = tarfile.TarInfo(name)
+                entry.size, entry.mode = source.stat().st_size, MODE
+                with source.open("rb") as read:
+                    archive.addfile(entry, read)
+        with path.open("rb") as outer, gzip.open(path) as inner:
+            digest = hashlib.file_digest(outer, "sha256").hexdigest()
+            content = hashlib.file_digest(inner, "sha256").hexdigest()
+    except OSError as error:
+        raise ImageError(f"cannot make an image in {path.parent}: {error}") from error
+    return Layer(path=path, digest=f"sha256:{digest}", content=f"sha256:{content}")
+
+
+def push(
+    registry: Client, name: Reference, layers: Mapping[str, Layer], program: str = ""
+) -> str:
+    """Push an image with one layer for each architecture; return its digest."""
+    repository = access.repository(name.registry, name.repository)
+    entries = []
+    for architecture, layer in sorted(layers.items()):
+        platform = {"architecture": architecture, "os": "linux"}
+        root = {"type": "layers", "diff_ids": [layer.content]}
+        start = {"Entrypoint": [program]} if program else {}
+        config = msgspec.json.encode({**platform, "config": start, "rootfs": root})
+        size = layer.path.stat().st_size
+        registry.put_blob(repository, layer.digest, layer, size)
+        registry.put_blob(repository, _digest(config), config, len(config))
+        made = _document(
+            MANIFEST_TYPES[0],
+            config=_entry(CONFIG, config),
+            layers=[{"mediaType": LAYER, "size": size, "digest": layer.digest}],
+        )
+        registry.put_manifest(repository, _digest(made.body), made)
+        entries.append(_entry(made.media_type, made.body) | {"platform": platform})
+    index = _document(INDEX_TYPES[0], manifests=entries)
+    registry.put_manifest(repository, name.tag, index)
+    return _digest(index.body)
+
+
+def _document(kind: str, **said: object) -> RawManifest:
+    body = msgspec.json.encode({"schemaVersion": 2, "mediaType": kind, **said})
+    return RawManifest(body=body, media_type=kind)
+
+
+def _entry(kind: str, body: bytes) -> dict[str, object]:
+    return {"mediaType": kind, "size": len(body), "digest": _digest(body)}
+
+
+def _digest(body: bytes) -> str:
+    return f"sha256:{hashlib.sha256(body).hexdigest()}"

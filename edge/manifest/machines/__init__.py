@@ -1,0 +1,1 @@
+"""Open this to change what a manifest may say of a virtual machine."""

@@ -1,0 +1,1 @@
+"""Open this to change how a container becomes a virtual machine."""

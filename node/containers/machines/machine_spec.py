@@ -1,0 +1,61 @@
+"""What Podman is told beyond the usual, for a container in which QEMU runs a guest.
+
+It is as hardened as any other. ``edge/image/machines/scripts/start`` is its program,
+and reads what is put here.
+"""
+
+import math
+from collections.abc import Mapping
+from typing import Any
+
+from edge import machines
+from edge.model import MIB, QEMU_MEMORY, Workload
+from node.containers import secret_mounts
+
+DISK_LABEL = "tutti.disk"
+KUBEVIRT_GROUP = "107"
+"""Container disks are often readable by this group alone."""
+IN_MEMORY = {
+    "Type": "tmpfs",
+    "Source": "tmpfs",
+    "Destination": "/machine",
+    "Options": ["rw", "nosuid", "nodev", "noexec", "notmpcopyup"],
+}
+"""Where the disk with files and secrets is put together."""
+
+
+def render(spec: Mapping[str, Any], workload: Workload, disk: str) -> dict[str, Any]:
+    """Return a container's ``spec`` as that of a machine; ``disk`` is an image ID."""
+    limit = workload.resources.memory + QEMU_MEMORY
+    memory = {"memory": {"limit": limit, "swap": limit}}
+    boot = {"Source": disk.removeprefix("sha256:"), "Destination": "/boot"}
+    return {
+        **spec,
+        "labels": spec["labels"] | {DISK_LABEL: disk},
+        "env": spec["env"] | _environment(workload),
+        "image_volumes": [boot | {"ReadWrite": False}],
+        "mounts": [*(_aside(each, workload) for each in spec["mounts"]), IN_MEMORY],
+        "groups": [*spec["groups"], KUBEVIRT_GROUP],
+        "resource_limits": spec["resource_limits"] | memory,
+    }
+
+
+def _environment(workload: Workload) -> dict[str, str]:
+    ports = machines.forwarded(workload)
+    return {
+        "GUEST_MEMORY": str(workload.resources.memory // MIB),
+        "GUEST_CPUS": str(math.ceil(workload.resources.cpus) or 1),
+        "GUEST_NETWORK": workload.network,
+        "GUEST_PORTS": " ".join(f"{each.protocol}:{each.port}" for each in ports),
+        "GUEST_DISKS": " ".join(f"{e.source}:{e.size}" for e in workload.volumes),
+    }
+
+
+def _aside(mount: dict[str, Any], workload: Workload) -> dict[str, Any]:
+    """Return a mount out of QEMU's way, if its path is one of the guest."""
+    path = mount["Destination"]
+    if path in workload.files:
+        return mount | {"Destination": f"/guest/files{path}"}
+    if path in secret_mounts.folders(workload.secrets.values()):
+        return mount | {"Destination": f"/guest/secrets{path}"}
+    return mount
