@@ -30,7 +30,7 @@ from paho.mqtt.subscribeoptions import SubscribeOptions
 from edge.errors import WireError
 from edge.mqtt import dial
 from edge.mqtt.dial import Judge, LimitedSocket, Way
-from edge.mqtt.events import Delivery, Disconnected, Message
+from edge.mqtt.events import TOO_OLD, Delivery, Disconnected, Message
 
 READS_AT_ONCE = 32  # packets before other tasks have their turn
 GOODBYE_WITHIN = 1.0  # seconds for the DISCONNECT packet to leave
@@ -38,6 +38,7 @@ BACKLOG_MAX = 1024  # packets paho may hold for a broker that does not read
 PACKET_OVERHEAD = 64  # bytes: fixed header, lengths, packet id, properties
 # MQTT 5.0 section 2.4: codes from FAILURE on are failures, REFUSALS mean "not you".
 FAILURE, TAKEN_OVER, LEFT_WITH_WILL = 0x80, 0x8E, 0x04
+OTHER_VERSION = 0x84
 REFUSALS = frozenset({0x85, 0x86, 0x87, 0x8A, 0x8C, 0x98})
 TLS_ALERT = "ALERT_"  # OpenSSL's words for what the peer said of our certificate
 
@@ -286,7 +287,8 @@ class Connection:
         properties: object,
     ) -> None:
         if code.is_failure or self._greeted.done():
-            self.end(f"cannot log in to the broker: {code}", code.value)
+            said = TOO_OLD if code.value == OTHER_VERSION else code
+            self.end(f"cannot log in to the broker: {said}", code.value)
             return
         theirs = getattr(properties, "MaximumPacketSize", self._packet_max)
         self._packet_max = min(self._packet_max, theirs)

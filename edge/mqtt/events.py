@@ -8,6 +8,11 @@ from enum import Enum
 
 from msgspec import Struct
 
+TOO_OLD = (
+    "it speaks MQTT 3.1.1 only, and Tutti needs MQTT 5: "
+    "use Mosquitto 2, ejabberd, EMQX, VerneMQ or HiveMQ"
+)
+
 
 class Connected(Struct, frozen=True, kw_only=True):
     """The broker accepted us; subscriptions are on their way."""

@@ -13,6 +13,7 @@ from msgspec import Meta
 from edge import envelope
 from edge.api import schemas
 from edge.api.alerts import Alerts
+from edge.api.broker import BrokerChecks
 from edge.api.calls import Inbound, Outbound, Passed
 from edge.api.cost import Costs
 from edge.api.deployments import Deployments, Revision, RolloutRow, Status
@@ -309,6 +310,22 @@ PATHS: Object = {
             "How often what was refused",
             Counters,
         )
+    },
+    "/v1/broker/checks": {
+        "post": _private("Try the broker; the answer takes seconds", BrokerChecks)
+        | {"responses": _responses(BrokerChecks, 401, 409)}
+    },
+    "/v1/crl": {
+        "get": {
+            "summary": "The certificates that a broker has to refuse",
+            "responses": {
+                "200": {
+                    "description": "an X.509 revocation list",
+                    "content": {"application/x-pem-file": {"schema": {}}},
+                },
+                "429": {"description": "too many", "content": _content(Error)},
+            },
+        }
     },
     "/v1/links": {
         "get": _private("Links by which phones and walls see the fleet", Links),

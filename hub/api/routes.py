@@ -41,6 +41,7 @@ from edge.errors import RequestError, StoreError
 from edge.names import is_name
 from edge.rates import Rate
 from hub.api import openapi, packages, requests, rollout_rows, rows, telemetry_rows
+from hub.api.broker.routes import BrokerRoutes
 from hub.api.links.routes import LinkRoutes
 from hub.api.metrics_route import Metrics
 from hub.api.polling import Pages, Poll
@@ -111,11 +112,14 @@ class Api:
 
     def _routes(self) -> list[Route]:
         scraped = Metrics(self._desk, self._word.version, self._admit)
+        broker = BrokerRoutes(self._desk, self._admit)
         guarded = self.guarded
         return [
             Route("/v1/hub", self.hub),
             Route("/v1/trust", self.trust),
             Route("/v1/revocation", self.revocation),
+            Route("/v1/crl", broker.crl),
+            Route("/v1/broker/checks", guarded(broker.checks), methods=["POST"]),
             Route("/v1/documents", self.post, methods=["POST"]),
             Route("/v1/documents", guarded(self.documents), methods=["GET"]),
             Route("/v1/challenge", self.challenge),

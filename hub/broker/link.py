@@ -19,6 +19,7 @@ from edge.names import HUB_IDENTITY, FleetName, NodeName
 from edge.remote import frames
 from hub.broker import access, mosquitto, mosquitto_config
 from hub.broker.access import Admission, Door
+from hub.broker.checks.examiner import Examiner
 from hub.broker.mosquitto import Mosquitto
 from hub.broker.publisher import Publisher
 from hub.intake.writer import Desk
@@ -83,6 +84,8 @@ class Link:
                 await own.ready.wait()
             async with Broker(settings, rng=self.rng) as broker:
                 publisher = Publisher(self.desk, broker, is_own=own is not None)
+                examiner = Examiner(self.desk, broker, settings)
+                tasks.create_task(examiner.run())
                 calls = self._pass_calls(broker)
                 beside = self._beacons(), self._make_ready(broker), calls
                 for loop in (gate.run(), publisher.run(), publisher.repeat(), *beside):
@@ -92,7 +95,7 @@ class Link:
                 async for event in broker:
                     if isinstance(event, Message) and _is_handing_in(event):
                         await self._hand_in(event)
-                    else:
+                    elif not examiner.takes(event):
                         self._take(event, publisher, own)
 
     async def _hand_in(self, message: Message) -> None:

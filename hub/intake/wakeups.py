@@ -10,6 +10,8 @@ from collections.abc import Iterator
 from msgspec import Struct, field
 from msgspec.structs import replace
 
+from edge.api.broker import BrokerChecks
+
 
 class Due(Struct, frozen=True, kw_only=True):
     """What to publish: for these nodes, and for everyone."""
@@ -48,6 +50,10 @@ class Agenda(Struct):
     """Set when an operator begins a deploy, before there is anything to take in."""
     fleet_told: asyncio.Event = field(default_factory=asyncio.Event)
     """Set once the broker took, or refused, the newest of what every node reads."""
+    has_examiner: bool = False
+    to_examine: asyncio.Event = field(default_factory=asyncio.Event)
+    examining: list[asyncio.Future[BrokerChecks]] = field(default_factory=list)
+    """Those who wait to hear what the broker can do."""
 
     def publish(self, *nodes: str) -> None:
         """Look at what these nodes should find at the broker."""
@@ -80,6 +86,20 @@ class Agenda(Struct):
         """Look at the door: a revoked device came back, or never left."""
         self.intruders.add(node)
         self.to_admit.set()
+
+    async def examine(self) -> BrokerChecks:
+        """Have the broker tried, and return what was found."""
+        self.examining.append(asyncio.get_running_loop().create_future())
+        self.to_examine.set()
+        return await self.examining[-1]
+
+    def examined(self, found: BrokerChecks) -> None:
+        """Answer all who wait for that."""
+        waiting, self.examining = self.examining, []
+        self.to_examine.clear()
+        for each in waiting:
+            if not each.done():
+                each.set_result(found)
 
     def take(self) -> Due:
         """Return what is due for publishing, and forget it."""

@@ -38,6 +38,7 @@ CA_FOR = 30 * YEAR  # outlives the devices; a new CA comes in a `trust` document
 CRL_FOR = 10 * YEAR
 EVICTION_FOR = 300.0  # seconds; one connection is all it is for
 EVICTION_BACKDATED = 24 * 3600.0  # the broker's clock may be behind the hub's
+PROBE_PREFIX, PROBE_FOR = "probe.", 600.0  # no device has a dot in its name; seconds
 SECRET_BYTES = 32  # of a private key of curve P-256
 CLIENT, SERVER = ExtendedKeyUsageOID.CLIENT_AUTH, ExtendedKeyUsageOID.SERVER_AUTH
 
@@ -145,6 +146,15 @@ def issue_eviction(ca: Authority, name: str, now: float) -> Credential:
     bare = name.removeprefix(VIEWER_PREFIX)
     prefix = name[: len(name) - len(bare)]
     cn = prefix + _checked(bare, "device")
+    certificate = _client(ca, cn, key.public_key(), window)
+    return Credential(certificate=certificate, key=_private_pem(key))
+
+
+def issue_probe(ca: Authority, name: str, now: float) -> Credential:
+    """Return a certificate of minutes for ``probe.<name>``, to try a broker with."""
+    key = ed25519.Ed25519PrivateKey.generate()
+    window = Validity(not_before=now - EVICTION_BACKDATED, not_after=now + PROBE_FOR)
+    cn = PROBE_PREFIX + _checked(name.removeprefix(PROBE_PREFIX), "probe")
     certificate = _client(ca, cn, key.public_key(), window)
     return Credential(certificate=certificate, key=_private_pem(key))
 

@@ -1,15 +1,20 @@
 """A real hub at brokers that are not its own: Mosquitto, and a cluster of ejabberds."""
 
+import json
 import signal
 import time
 from collections.abc import Iterator
+from contextlib import closing
+from http.client import HTTPSConnection
 
 import pytest
 
+from edge import tls
 from edge.documents import Trust
-from edge.mqtt.events import Connected, Message
+from edge.mqtt.events import TOO_OLD, Connected, Disconnected, Message
+from hub.broker.checks.meanings import MEANINGS
 from hub.broker.products.ejabberd import SILENT_FOR
-from tests.support import brokers
+from tests.support import brokers, builders, hubs
 from tests.support.brokers import FIRST, SECOND, Machines, device_at
 from tests.support.builders import Device
 from tests.support.real_hub import Probe, RealHub, deployment, nodes
@@ -25,6 +30,34 @@ def cluster(tmp_path) -> Iterator[Machines]:
         hub.until("the hub is connected", lambda: is_connected(hub))
         machines.ejabberd(SECOND)
         yield machines
+
+
+@pytest.fixture
+def alone(tmp_path) -> Iterator[Machines]:
+    """A hub whose broker has one address, and is not there yet."""
+    with brokers.hub_of(tmp_path, FIRST) as hub, Machines(hub) as machines:
+        yield machines
+
+
+def reached(hub: RealHub) -> closing[HTTPSConnection]:
+    """A connection that waits as long as an answer takes."""
+    context = tls.client_context(hub.ca)
+    return closing(HTTPSConnection("127.0.0.1", hub.site.port, context=context))
+
+
+def checked(hub: RealHub, *levels: str) -> dict[str, str]:
+    """What the questions find on these levels; asking is news to nobody."""
+    hub.until("the hub is connected", lambda: is_connected(hub))
+    log = hub.site.folder / "hub.log"
+    before = log.read_text()
+    with reached(hub) as web:
+        signed = {"Authorization": f"Bearer {hub.token}"}
+        web.request("POST", "/v1/broker/checks", headers=signed)
+        found = json.load(web.getresponse())["checks"]
+    assert [each["name"] for each in found] == list(MEANINGS)
+    assert log.read_text() == before
+    assert hub.ask("GET", "/v1/counters")[1]["counters"] == {}
+    return {each["name"]: each["text"] for each in found if each["level"] in levels}
 
 
 def is_connected(hub: RealHub) -> bool:
@@ -90,3 +123,109 @@ async def both_serve(hub: RealHub, name: str) -> None:
         device = Device(f"{name}-{address[-1]}")
         async with device_at(hub, address, device, hub.enrol(device)) as new:
             await is_heard(new)
+
+
+def test_doctor_finds_nothing_wrong_with_the_hubs_own_broker(tmp_path):
+    """As a person types it."""
+    with hubs.site(tmp_path) as site:
+        shown = site.init()
+        site.start()
+        site.edgectl("fleet", "init", "shop", "--no-passphrase")
+        site.edgectl("hub", "adopt", site.url, "--fingerprint", shown)
+        log = tmp_path / "hub.log"
+        site.until("it is connected", lambda: "\nconnected to" in log.read_text())
+        found = [e for e in site.rows("doctor", "--broker") if e["subject"] == "broker"]
+        assert [each["level"] for each in found] == ["ok"] * (1 + len(MEANINGS)), found
+
+
+@pytest.mark.long
+def test_the_cluster_passes_and_its_ways_are_named(cluster):
+    """Neither of them is a fault: the hub makes up for both."""
+    found = checked(cluster.hub, "ok")
+    assert list(found) == list(MEANINGS)
+    assert "ignores capital letters" in found["capitals"]
+    assert "not at every machine" in found["retained"]
+
+
+@pytest.mark.long
+def test_each_missing_setting_is_found(alone):
+    """With what the hub writes, none is."""
+    alone.mosquitto(FIRST)
+    assert checked(alone.hub, "warning", "problem") == {}
+    alone.kill(FIRST)
+    alone.hub.until("the hub misses it", lambda: not is_connected(alone.hub))
+    gone = ("acl_file", "require_certificate", "use_identity_as_username")
+    alone.mosquitto(
+        FIRST,
+        **dict.fromkeys((*gone, "use_username_as_clientid"), ""),
+        allow_anonymous="true",
+        max_packet_size="100000",
+        max_queued_messages="10",
+        max_queued_bytes="",
+    )
+    assert set(checked(alone.hub, "warning", "problem")) == {
+        *("no-certificate", "other-topics", "forged-report", "client-id"),
+        *("capitals", "large-message", "retained", "queue"),
+    }
+
+
+@pytest.mark.long
+def test_two_brokers_under_one_name_are_no_cluster(tmp_path):
+    """What could not be tried is not called well."""
+    with brokers.hub_of(tmp_path, FIRST, SECOND) as hub, Machines(hub) as machines:
+        machines.mosquitto(FIRST)
+        hub.until("the hub is connected", lambda: is_connected(hub))
+        machines.mosquitto(SECOND)
+        wrong = {"own-topics", "report", "second-machine", "other-topics"}
+        assert wrong <= set(checked(hub, "warning", "problem"))
+
+
+def test_a_broker_without_mqtt_5_is_refused_with_those_that_have_it(alone):
+    """NATS is one."""
+    hub, folder = alone.hub, brokers.written(alone.hub, "mosquitto")
+    (folder / "nats.conf").write_text(
+        f'server_name: old, listen: "{FIRST}:{hubs.free_port()}"\n'
+        f'jetstream {{store_dir: "{folder}"}}\n'
+        f'mqtt {{listen: "{FIRST}:{hub.site.broker_port}", tls {{timeout: 30\n'
+        f'cert_file: "{folder}/server.pem", key_file: "{folder}/server.key"}}}}\n'
+    )
+    alone.start(FIRST, "/usr/sbin/nats-server", "-c", str(folder / "nats.conf"))
+    hub.until("it says so", lambda: TOO_OLD in str(hub.ask("GET", "/v1/events")))
+    (found,) = hub.ask("POST", "/v1/broker/checks")[1]["checks"]
+    assert found["level"] == "problem"
+    assert TOO_OLD in found["text"]
+
+
+async def test_a_broker_that_fetched_the_list_refuses_a_revoked_device(alone):
+    """Fetching it takes no login."""
+    hub = alone.hub
+    alone.mosquitto(FIRST)
+    async with device_at(hub, FIRST, N1, hub.enrol(N1)) as thief:
+        before = crl(hub)
+        assert crl(hub) == before
+        hub.accept(builders.revocation(issued_at=time.time(), devices=(N1.id,)))
+        (brokers.written(hub, "mosquitto") / "crl.pem").write_bytes(crl(hub))
+        alone.kill(FIRST)
+        alone.mosquitto(FIRST)
+        while not (await thief.until(Disconnected)).is_refusal:
+            pass
+    async with device_at(hub, FIRST, N2, hub.enrol(N2)):
+        pass
+
+
+def crl(hub: RealHub) -> bytes:
+    """The revocation list, as anybody gets it."""
+    with reached(hub) as web:
+        web.request("GET", "/v1/crl")
+        return web.getresponse().read()
+
+
+@pytest.mark.long
+async def test_a_device_whose_answer_was_lost_is_asked_again(alone):
+    """No connection ends when a queue is full."""
+    alone.mosquitto(FIRST)
+    alone.hub.until("the hub is connected", lambda: is_connected(alone.hub))
+    async with device_at(alone.hub, FIRST, N1, alone.hub.enrol(N1)) as device:
+        for _ in range(2):
+            assert isinstance((await device.desired())[0], Trust)
+        await is_heard(device)

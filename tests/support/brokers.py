@@ -11,7 +11,7 @@ from typing import Self
 
 from msgspec.structs import replace
 
-from edge import topics
+from edge import tls, topics
 from edge.lab.engines import ejabberd
 from edge.mqtt.client import Broker, Connected
 from edge.names import NodeName
@@ -49,8 +49,9 @@ def written(hub: RealHub, product: str) -> Path:
 
 
 def listens(address: str, port: int) -> bool:
-    """Whether a connection is taken there."""
-    with socket.socket() as knocking:
+    """Whether TLS is answered there."""
+    with tls.unverified_context().wrap_socket(socket.socket()) as knocking:
+        knocking.settimeout(hubs.PATIENCE)
         return knocking.connect_ex((address, port)) == 0
 
 

@@ -10,6 +10,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from msgspec import Struct, field
 
 from edge.api.alerts import AlertRow
+from edge.api.broker import BrokerCheck
 from edge.api.hub import Event
 from edge.api.nodes import NodeRow, ReplicaRow
 from edge.ctl.failover.voting import Standing
@@ -18,6 +19,7 @@ from edge.ctl.output.findings import Finding, fine, problem, warning
 from edge.documents import schemas
 from edge.documents.voices import PLAN_MEMBERS_MAX
 from edge.legible import counted, few
+from edge.mqtt.events import TOO_OLD
 from edge.services import firewalls
 
 DAY = 86400.0
@@ -117,11 +119,20 @@ def _clock(picture: Picture) -> Iterator[Finding]:
 
 
 def _broker(picture: Picture) -> Iterator[Finding]:
-    if picture.broker_problem:
+    said = [e.text for e in picture.events if e.subject == "broker" and not e.node]
+    if said and TOO_OLD in said[-1]:
+        yield problem("broker", TOO_OLD, "edge-hub broker FOLDER --for PRODUCT")
+    elif picture.broker_problem:
         advice = "devices play on; start it, or the hub that runs it"
         yield problem("broker", picture.broker_problem, advice)
     else:
         yield fine("broker", "answers, with a certificate of the fleet")
+
+
+def of_broker(check: BrokerCheck) -> Finding:
+    """Return what the hub found when it tried its broker."""
+    found = {"ok": fine, "problem": problem}.get(check.level, warning)
+    return found("broker", check.text, check.advice)
 
 
 def _documents(picture: Picture) -> Iterator[Finding]:

@@ -27,17 +27,20 @@ MQTT_PORT = 8883
 
 
 @click.command()
+@click.option(
+    "--broker", is_flag=True, help="Have the hub try its broker, too; takes seconds."
+)
 @shared
-def doctor(chosen: Chosen) -> None:
+def doctor(chosen: Chosen, *, broker: bool) -> None:
     """Say what is wrong and what to do about it; 1 when there is a problem."""
-    found = examined(chosen)
+    found = examined(chosen, with_broker=broker)
     terminal.show(chosen.data(found) if chosen.is_json else findings.lines(found))
     count = findings.problems(found)
     if count:
         raise Ended(Exit.FAILURE, f"cannot call it well: {counted(count, 'problem')}")
 
 
-def examined(chosen: Chosen) -> tuple[Finding, ...]:
+def examined(chosen: Chosen, *, with_broker: bool = False) -> tuple[Finding, ...]:
     """Return the findings, as far as one can look without what is broken."""
     try:
         name, context = contexts.get(chosen.context)
@@ -53,7 +56,15 @@ def examined(chosen: Chosen) -> tuple[Finding, ...]:
             advice = _advice(error)
             return (first, findings.problem("hub", str(error), advice))
         hub = findings.fine("hub", f"{opened.hub.address} answers")
-        return (first, hub, *checkup.examine(seen))
+        tried = _try_broker(opened) if with_broker else ()
+        return (first, hub, *checkup.examine(seen), *tried)
+
+
+def _try_broker(opened: Fleet) -> tuple[Finding, ...]:
+    try:
+        return tuple(map(checkup.of_broker, opened.hub.check_broker()))
+    except EdgeError as error:
+        return (findings.problem("broker", str(error), "look at the hub's log"),)
 
 
 def _advice(error: EdgeError) -> str:

@@ -15,6 +15,7 @@ import msgspec
 
 from edge import documents, envelope, files
 from edge.api.alerts import Alerts
+from edge.api.broker import CHECKED_WITHIN, BrokerCheck, BrokerChecks
 from edge.api.calls import Inbound, Outbound
 from edge.api.cost import Costs
 from edge.api.deployments import DeploymentRow, Deployments, Revision, Status
@@ -283,6 +284,15 @@ class Hub:
     def counters(self) -> dict[str, int]:
         """Return how often what was refused, by ``<kind>: <reason>``."""
         return _read(self._get("/v1/counters"), Counters).counters
+
+    def check_broker(self) -> tuple[BrokerCheck, ...]:
+        """Have the hub try its broker, which takes seconds."""
+        self.counters()  # which renews the session
+        path, signed = "/v1/broker/checks", self._signed({})
+        reply = self._connection.send("POST", path, None, signed, CHECKED_WITHIN)
+        if reply.status == NOT_FOUND:
+            raise _too_old("checks of the broker")
+        return _read(reply, BrokerChecks).checks
 
     def page(self, path: str, tag: str = "") -> Reply:
         """Return a page of the dashboard, or a file that belongs to it.

@@ -165,11 +165,16 @@ class Connection:
         return self.send("POST", path, body, headers or {})
 
     def send(
-        self, method: str, path: str, body: bytes | None, headers: Mapping[str, str]
+        self,
+        method: str,
+        path: str,
+        body: bytes | None,
+        headers: Mapping[str, str],
+        wait: float = 0.0,
     ) -> Reply:
         """Return the answer to what may change something, which is sent once only."""
         kind = {"Content-Type": "application/json"} if body is not None else {}
-        return self._ask(method, path, body, {**kind, **headers}, 0.0)
+        return self._ask(method, path, body, {**kind, **headers}, wait)
 
     def stream(
         self, path: str, headers: Mapping[str, str], *, silence: float

@@ -5,8 +5,9 @@
   that serves; hub and devices publish again what all of them lost.
 - Machines that lost sight of each other serve on, each alone. When they meet, the one
   with the later name begins anew, in the same process.
-- It opens its MQTT port when it has joined. That and `PEER_PORT` are all it listens on,
-  at its own address; there is no epmd. It writes only to its own folder.
+- It is ready when it answers TLS; its MQTT port opens seconds before. That and
+  `PEER_PORT` are all it listens on, at its own address; there is no epmd. It writes
+  only to its own folder.
 """
 
 import hashlib

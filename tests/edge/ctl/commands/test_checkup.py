@@ -11,6 +11,7 @@ from edge.ctl.commands import checkup
 from edge.ctl.commands.checkup import Picture
 from edge.ctl.failover.voting import Standing
 from edge.model import MIB
+from edge.mqtt.events import TOO_OLD
 from tests.support import builders as a
 
 
@@ -271,3 +272,12 @@ def test_what_the_hub_calls_wrong_is_passed_on():
     assert len(trouble(alerts=(one,) * 50)) == 6
     (quiet,) = trouble(quiet={"home": a.NOW + 60})
     assert quiet.advice == "edgectl maintenance home --end"
+
+
+def test_a_broker_without_mqtt_5_is_a_problem_until_the_hub_is_connected():
+    """It answers TLS like any other: only the hub finds out."""
+    old = Event(at=a.NOW, kind="disconnected", subject="broker", text=TOO_OLD)
+    new = Event(at=a.NOW, kind="connected", subject="broker", text="publishing")
+    for events, level in (((old,), "problem"), ((old, new), "ok")):
+        found = checkup.examine(replace(WELL, events=events))
+        assert [each.level for each in found if each.subject == "broker"] == [level]

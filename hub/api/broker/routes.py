@@ -1,0 +1,43 @@
+"""The revocation list for a broker's machine to fetch, and the questions of doctor."""
+
+from collections.abc import Callable
+
+from msgspec import Struct
+from starlette.requests import Request
+from starlette.responses import Response
+
+from edge.errors import RequestError
+from hub.api import requests
+from hub.intake.writer import Desk
+from hub.keys import authority, enrolment
+
+PEM = "application/x-pem-file"
+CONFLICT = 409
+DAY = 24 * 3600.0
+
+
+class BrokerRoutes(Struct):
+    """``admit`` raises for an address that asked too often."""
+
+    desk: Desk
+    admit: Callable[[Request], object]
+    made: tuple[object, bytes] = (None, b"")
+    """The last list, behind what it was made of."""
+
+    async def crl(self, request: Request) -> Response:
+        """Return the list to anybody: it is made anew daily, and when it changes."""
+        self.admit(request)
+        async with self.desk.settled() as state:
+            now = self.desk.clock()
+            serials = enrolment.revoked_serials(state.issued, state.ledger, now)
+        if (key := (serials, now // DAY)) != self.made[0]:
+            ca = self.desk.identity.ca
+            self.made = key, authority.crl(ca, serials, now, number=int(now))
+        return Response(self.made[1], media_type=PEM)
+
+    async def checks(self, _request: Request) -> Response:
+        """Try the broker, and return what was found."""
+        if not self.desk.agenda.has_examiner:
+            problem = "cannot try the broker: it has not started; see the hub's log"
+            raise RequestError(CONFLICT, "no-broker", problem)
+        return requests.as_json(await self.desk.agenda.examine())
