@@ -110,6 +110,14 @@ def test_a_deploy_hands_it_to_the_devices_that_need_it(shop):
     assert "sealed" not in shop.ec("deploy", shop.manifest()).stderr
 
 
+def test_a_disk_is_pushed_with_it(shop):
+    """Where this machine has no login of its own."""
+    disk = shop.site.folder / "os.img"
+    disk.write_bytes(bytes(510) + b"\x55\xaa")
+    said = shop.ec("image", "disk", str(disk), f"{shop.host}/os:1").stdout
+    assert said.startswith(f"{shop.host}/os:1@sha256:")
+
+
 def test_it_is_listed_among_registries_alone(shop):
     """It is no secret of a deployment."""
     assert shop.rows("secret", "list") == []

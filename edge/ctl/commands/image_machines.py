@@ -98,7 +98,8 @@ def _entered(chosen: Chosen, target: Reference) -> Iterator[Client]:
         registry_logins.learn(opened, [target.name])
         fleets = access.chosen(target.name, registry_logins.known(opened).get)
     if fleets:
-        ca, is_plain = way.ca or fleets.ca, way.is_plain or fleets.is_plain
+        ca = way.ca or fleets.ca
+        is_plain = fleets.is_plain or (way.is_plain and not ca)
         way = replace(way if way.has_login else fleets, ca=ca, is_plain=is_plain)
     try:
         with Client(target.registry, way) as registry:
