@@ -66,6 +66,10 @@ class Damaged(StoreError):  # noqa: N818 - reads as the state it names
     """What says who a device is can be read, and means nothing any more."""
 
 
+class StoreAway(StoreError):  # noqa: N818 - reads as the state it names
+    """A database server does not do what it is asked; later it may."""
+
+
 class WireError(EdgeError):
     """Bytes from a peer break the protocol; nothing was changed."""
 

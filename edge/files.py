@@ -112,7 +112,7 @@ def check_format(folder: Path, reads: int, program: str) -> None:
         raise too_new(folder, said.decode(), reads, program)
 
 
-def too_new(path: Path, found: str, reads: object, program: str) -> StoreError:
+def too_new(path: Path | str, found: str, reads: object, program: str) -> StoreError:
     """Return what is wrong with state that a newer release left."""
     problem = f"cannot use {path}: it has format {found}, this {program} reads {reads}"
     advice = "install the newer release again, or restore a backup from before it"

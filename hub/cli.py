@@ -13,6 +13,7 @@ import secrets
 import sys
 import time
 from collections.abc import Sequence
+from contextlib import closing
 from pathlib import Path
 from typing import Any
 
@@ -28,6 +29,7 @@ FLAGS = {
     "listen": "address, address:port or :port of the API (default :8443)",
     "broker": "mqtts://host:port as devices reach the broker (default: its own)",
     "broker_listen": "address, address:port or :port of its own broker",
+    "database": "postgresql://USER@HOST/NAME (default: SQLite in its folder)",
     "mosquitto": "program to start as its own broker (default mosquitto)",
 }
 CODE_BYTES = 15  # 120 bits: nobody guesses it
@@ -107,7 +109,7 @@ def parser() -> argparse.ArgumentParser:
     passing.set_defaults(command=_pass_on)
     install, uninstall = _add_install(commands)
     asked = (init, run, status, broker, trial, backup, restore, certificate, passing)
-    serving = (*asked, install)
+    serving = (*asked, _add_move(commands), install)
     for command in serving:
         for name, text in FLAGS.items():
             command.add_argument(f"--{name.replace('_', '-')}", help=text)
@@ -129,6 +131,15 @@ def _add_broker(commands: Any) -> Any:  # noqa: ANN401
     broker.add_argument("--for", dest="kind", choices=products, default="", help=told)
     broker.set_defaults(command=_broker)
     return broker
+
+
+def _add_move(commands: Any) -> Any:  # noqa: ANN401 - argparse keeps its type to itself
+    move = commands.add_parser(
+        "move-database", help="take the fleet to another database, with hubs stopped"
+    )
+    move.add_argument("target", help="postgresql://USER@HOST/NAME, or sqlite")
+    move.set_defaults(command=_move_database)
+    return move
 
 
 def _add_install(commands: Any) -> tuple[argparse.ArgumentParser, ...]:  # noqa: ANN401
@@ -157,11 +168,10 @@ def _init(options: argparse.Namespace, chosen: Settings) -> int:
 def _make(chosen: Settings, root: str) -> tuple[Settings, dict[str, object]]:
     """Return what the new hub is and says of itself."""
     from edge import files
-    from hub.daemon import DATABASE
     from hub.intake import adoption
     from hub.keys import identity
-    from hub.store import backup
-    from hub.store.database import Store
+    from hub.store import backup, opening
+    from hub.store.opening import DATABASE
     from hub.store.records import Batch
     from netmesh import addresses, netlink
 
@@ -170,11 +180,13 @@ def _make(chosen: Settings, root: str) -> tuple[Settings, dict[str, object]]:
     identity.prepare(chosen.state, chosen.names(own), time.time())
     files.remove(chosen.state / DATABASE)
     code = "" if root else secrets.token_urlsafe(CODE_BYTES)
-    store = Store(chosen.state / DATABASE)
-    store.commit(Batch(meta={adoption.ROOT: root, adoption.CODE: code}))
-    store.close()
-    files.write(chosen.state / FILE, settings.render(chosen).encode())
-    me = identity.finish(chosen.state)
+    with closing(opening.store(chosen)) as store:
+        opening.check_free(store.engine.name, store.meta(), "")
+        key = identity.new_key()
+        owner = {opening.OWNER: key.public} if chosen.database else {}
+        files.write(chosen.state / FILE, settings.render(chosen).encode())
+        store.commit(Batch(meta={adoption.ROOT: root, adoption.CODE: code, **owner}))
+    me = identity.finish(chosen.state, key)
     backup.hand_over(chosen.state)
     return chosen, _word(chosen, identity.fingerprint(me), code)
 
@@ -219,17 +231,15 @@ def _run(_options: argparse.Namespace, chosen: Settings) -> int:
 
 
 def _status(options: argparse.Namespace, chosen: Settings) -> int:
-    from hub import daemon
     from hub.intake import adoption
     from hub.keys import identity
-    from hub.store.database import Store
+    from hub.store import opening
     from hub.store.state import FLEET
 
     if not identity.exists(chosen.state):
         return _nothing(chosen)
-    store = Store(chosen.state / daemon.DATABASE)
-    meta = store.meta()
-    store.close()
+    with closing(opening.store(chosen)) as store:
+        meta = store.meta()
     me = identity.load(chosen.state)
     word = _word(chosen, identity.fingerprint(me), meta.get(adoption.CODE, ""))
     _print(
@@ -239,6 +249,7 @@ def _status(options: argparse.Namespace, chosen: Settings) -> int:
             **word,
             "key": me.key.public,
             "fleet": meta.get(FLEET, ""),
+            "database": store.engine.name,
             "running": _is_running(chosen),
         },
     )
@@ -247,14 +258,13 @@ def _status(options: argparse.Namespace, chosen: Settings) -> int:
 
 def _broker(options: argparse.Namespace, chosen: Settings) -> int:
     """Write certificate, revocation list and rules for a broker."""
-    from hub import daemon
     from hub.broker import export
     from hub.keys import identity
-    from hub.store.database import Store
+    from hub.store import opening
 
     if not identity.exists(chosen.state):
         return _nothing(chosen)
-    store = Store(chosen.state / daemon.DATABASE)
+    store = opening.store(chosen)
     try:
         me = identity.load(chosen.state)
         at = settings.place_of(chosen.broker_url)
@@ -272,16 +282,14 @@ def _broker(options: argparse.Namespace, chosen: Settings) -> int:
 def _test_alert(options: argparse.Namespace, chosen: Settings) -> int:
     """Tell everybody something harmless; the hub may run meanwhile."""
     from hub.alerts.telling import delivery, ways
-    from hub.daemon import DATABASE
     from hub.keys import identity
-    from hub.store.database import Store
+    from hub.store import opening
     from hub.store.state import FLEET
 
     if not identity.exists(chosen.state):
         return _nothing(chosen)
-    store = Store(chosen.state / DATABASE)
-    fleet = store.meta().get(FLEET, "")
-    store.close()
+    with closing(opening.store(chosen)) as store:
+        fleet = store.meta().get(FLEET, "")
     found = delivery.rehearse(chosen.state, fleet, time.time())
     if options.o == "json":
         print(json.dumps(found))
@@ -294,13 +302,13 @@ def _test_alert(options: argparse.Namespace, chosen: Settings) -> int:
 
 def _backup(options: argparse.Namespace, chosen: Settings) -> int:
     """Write database, keys and settings; the hub may run meanwhile."""
-    from hub.daemon import DATABASE
     from hub.keys import identity
     from hub.store import backup
+    from hub.store.opening import DATABASE
 
     if not identity.exists(chosen.state):
         return _nothing(chosen)
-    backup.write(chosen.state / DATABASE, options.file)
+    backup.write(chosen.state / DATABASE, options.file, chosen.database)
     advice = "keep it like a key: who has it can be this hub"
     print(f"wrote {options.file}; {advice}", file=sys.stderr)
     return 0
@@ -308,8 +316,8 @@ def _backup(options: argparse.Namespace, chosen: Settings) -> int:
 
 def _restore(options: argparse.Namespace, chosen: Settings) -> int:
     """Make the hub again, with other settings where they are given."""
-    from hub.daemon import DATABASE
     from hub.store import backup
+    from hub.store.opening import DATABASE
 
     found = backup.read(options.file)
     flags = {name: getattr(options, name) for name in FLAGS if name != "state"}
@@ -317,10 +325,34 @@ def _restore(options: argparse.Namespace, chosen: Settings) -> int:
     chosen = settings.load(os.environ, new, found.get(FILE, b""))
     if any(flags.values()):
         found[FILE] = settings.render(chosen).encode()
-    backup.restore(options.file, chosen.state / DATABASE, found)
+    backup.restore(options.file, chosen.state / DATABASE, found, chosen.database)
     told = f"restored the hub in {chosen.state}, for {chosen.url}"
     start = settings.command("run", chosen.state)
     print(f"{told}; start it with `{start}`", file=sys.stderr)
+    return 0
+
+
+def _move_database(options: argparse.Namespace, chosen: Settings) -> int:
+    """Copy everything, and name the new database in ``hub.toml``."""
+    from hub import daemon
+    from hub.keys import identity
+    from hub.store import backup, moving
+
+    if not identity.exists(chosen.state):
+        return _nothing(chosen)
+    target = settings.database(options.target, "the command line")
+    told = f"the fleet is in {settings.without_password(target) or 'SQLite'}"
+    if target == chosen.database:
+        print(f"{told} already", file=sys.stderr)
+        return 0
+    if _is_running(chosen):
+        raise ConfigError("cannot move the database of a hub that runs: stop it first")
+    with daemon.locked(chosen.state):
+        try:
+            old = moving.move(chosen, target, identity.load(chosen.state).key.public)
+        finally:
+            backup.hand_over(chosen.state)
+    print(f"{told} now, and {old} is not used any more; start the hub", file=sys.stderr)
     return 0
 
 

@@ -38,6 +38,7 @@ from hub.keys import identity
 from hub.placement.doors import Meeting
 from hub.relay import loop as relay
 from hub.settings import EVERYWHERE, Settings, command
+from hub.store import opening
 from hub.store.database import Store
 from hub.store.records import Batch
 from hub.store.state import State
@@ -47,7 +48,7 @@ from netmesh import addresses, netlink
 from netmesh.mdns import discovery
 from netmesh.mdns.discovery import Announcement
 
-DATABASE, LOCK = "hub.db", "hub.lock"
+LOCK = "hub.lock"
 FILES_MAX = 65_536
 """Files and connections at a time, as in the unit; a shell's 1,024 are what one address
 may have of connections alone (`hub.fleet.rates.Crowd`)."""
@@ -84,10 +85,12 @@ async def run(settings: Settings) -> None:
 async def _live(settings: Settings) -> bool:
     """Run the hub until it has to end; return whether it is another one by then."""
     # First the database: if a newer release left it, nothing may be written.
-    store = Store(settings.state / DATABASE)
+    store = opening.store(settings)
     async with Archive(store) as archive:
         take_keys(store, settings.state)
         me = identity.load(settings.state)
+        if settings.database or store.meta().get(opening.STANDING):
+            opening.check_own(store.engine.name, store.meta(), me.key.public)
         own = addresses.reachable(netlink.machine())
         me = identity.with_server(me, settings.names(own), time.time())
         life = settings.certificate_days * DAY
@@ -111,7 +114,8 @@ def take_keys(store: Store, folder: Path) -> None:
     if not meta.get(adoption.KEYS):
         return
     identity.replace(folder, hubkeys.parse(meta[adoption.KEYS]), meta[adoption.CA])
-    store.commit(Batch(meta={adoption.KEYS: "", adoption.CA: ""}))
+    owner = {opening.OWNER: identity.load(folder).key.public}
+    store.commit(Batch(meta={adoption.KEYS: "", adoption.CA: "", **owner}))
 
 
 async def pass_on(settings: Settings, target: str) -> None:

@@ -57,6 +57,9 @@ class Settings:
     arguments; empty is Debian's."""
     broker_listen: str = ""
     """``address``, ``address:port`` or ``:port`` of the hub's own broker."""
+    database: str = ""
+    """``postgresql://user@host/name``, as libpq reads it; several hubs may share it.
+    Empty is SQLite in the hub's folder. `edge-hub move-database` changes it."""
     hosts: tuple[str, ...] = ()
     """More names and addresses the certificate should hold for."""
     announce: bool = True
@@ -185,6 +188,25 @@ def place_of(url: str) -> Place:
     return Place(host=parts.hostname or "", port=parts.port or BROKER_PORT)
 
 
+def database(text: str, source: str) -> str:
+    """Return the address of a database, "" for SQLite; raise `ConfigError`."""
+    if text in {"", "sqlite"}:
+        return ""
+    if not text.startswith(("postgresql://", "postgres://")) or not text.isprintable():
+        advice = "write postgresql://USER@HOST/NAME, or sqlite"
+        raise bad("database", without_password(text), source, advice)
+    if text.partition("?")[0].count("@") > 1 or re.search(r"://[^@?]*/[^?]*@", text):
+        advice = "in a password write %40 for @ and %2F for /"
+        raise bad("database", without_password(text), source, advice)
+    return text
+
+
+def without_password(url: str) -> str:
+    """Return the address of a database as it may stand in a log."""
+    bare = re.split(r"[?& ]?\w*password=", url)[0]
+    return re.sub(r"(://[^:@/]*):.*@", r"\1@", bare).partition("?")[0]
+
+
 def bracketed(host: str) -> str:
     """Return a host as it stands in a URL."""
     return f"[{host}]" if ":" in host else host
@@ -223,6 +245,12 @@ def _value(key: str, value: object, source: str) -> object:
             return _days(value, source)
     if not isinstance(value, str) or not value.isprintable():
         raise bad(key, value, source, "it is no text")
+    return _text(key, value, source)
+
+
+def _text(key: str, value: str, source: str) -> str:
+    if key == "database":
+        return database(value, source)
     if key in {"url", "broker", "dashboard"}:
         return _url(key, value, source)
     if value != OFF or key != "relay":

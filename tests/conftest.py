@@ -52,3 +52,12 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
             item.add_marker(pytest.mark.integration)
             if item.get_closest_marker("timeout") is None:
                 item.add_marker(pytest.mark.timeout(REAL_PARTS_TIMEOUT))
+
+
+@pytest.fixture(scope="session")
+def postgresql(tmp_path_factory: pytest.TempPathFactory):
+    """One PostgreSQL for all who ask."""
+    from tests.support import postgres  # noqa: PLC0415 - most do without
+
+    with postgres.server(tmp_path_factory.mktemp("postgresql")) as made:
+        yield made

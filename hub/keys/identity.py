@@ -82,9 +82,14 @@ def prepare(folder: Path, hosts: Sequence[str], now: float) -> None:
         files.write(folder / name, content)
 
 
-def finish(folder: Path) -> Identity:
-    """Make the signing key, whose presence says that everything else is there."""
-    files.write(folder / KEY, sealing.to_text(os.urandom(SEED_BYTES)).encode())
+def new_key() -> SigningKey:
+    """Return a signing key for a new hub."""
+    return SigningKey(os.urandom(SEED_BYTES))
+
+
+def finish(folder: Path, key: SigningKey | None = None) -> Identity:
+    """Write the signing key, whose presence says that everything else is there."""
+    files.write(folder / KEY, sealing.to_text((key or new_key()).seed).encode())
     return load(folder)
 
 

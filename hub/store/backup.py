@@ -5,7 +5,8 @@ files beside it. It is as secret as the hub. Written beside its place and moved 
 when it is whole and on the disk, so an interrupted backup leaves the one before.
 
 Restoring writes the hub's signing key last: without it a folder holds no hub, and the
-same command begins anew.
+same command begins anew. A database on a server is filled only if it is empty: so the
+same command makes a second hub.
 """
 
 import os
@@ -16,20 +17,26 @@ from collections.abc import Iterator, Mapping
 from contextlib import closing, contextmanager
 from pathlib import Path
 
-from edge import files
+from edge import files, sealing
 from edge.errors import ConfigError, StoreError
 from hub.keys import identity
-from hub.store.database import BUSY_FOR, Store
+from hub.settings import Settings
+from hub.store import opening
+from hub.store.database import Store
+from hub.store.engines import sqlite
+from hub.store.engines.sqlite import BUSY_FOR
+from hub.store.opening import LIVE, OWNER, STANDING
 
 TABLE = "files"
 MAKE = f"CREATE TABLE {TABLE} (name TEXT PRIMARY KEY, content BLOB NOT NULL)"
-BESIDE = (*identity.FILES, "hub.toml", "alerts.toml")
+BESIDE = (*identity.FILES, "hub.toml", "alerts.toml", opening.PASSWORDS)
 """What is kept of the hub's folder besides the database."""
 
 
-def write(database: Path, target: Path) -> None:
+def write(database: Path, target: Path, server: str = "") -> None:
     """Write the hub of ``database`` to ``target``; only its own older backup goes.
 
+    With the address of a ``server``, what is there stands for that file.
     Raises `StoreError` when that is something else, or the disk does not take it.
     """
     found = _beside(database.parent)
@@ -37,6 +44,9 @@ def write(database: Path, target: Path) -> None:
     with _errors("write", target), _workshop(target.parent) as workshop:
         made = workshop / target.name
         made.touch(mode=files.PRIVATE)
+        if server:
+            there = Settings(state=database.parent, database=server)
+            database = _fetch(there, workshop / f"{target.name}.db", _key(found))
         with closing(sqlite3.connect(database, timeout=BUSY_FOR / 1000)) as running:
             running.execute("VACUUM INTO ?", [str(made)])
         with closing(sqlite3.connect(made)) as copy, copy:
@@ -61,7 +71,9 @@ def read(source: Path) -> dict[str, bytes]:
         return found
 
 
-def restore(source: Path, database: Path, beside: Mapping[str, bytes]) -> None:
+def restore(
+    source: Path, database: Path, beside: Mapping[str, bytes], server: str = ""
+) -> None:
     """Make the folder of ``database`` a hub again, with the files ``beside`` it.
 
     Raises `ConfigError` over a hub, `StoreError` for a file that is no backup, is
@@ -80,12 +92,15 @@ def restore(source: Path, database: Path, beside: Mapping[str, bytes]) -> None:
             fresh.execute("VACUUM")  # or the keys would be in there as well
         Store(copy).close()  # refuses a newer release's, migrates an older one's
         _sync(copy)
-        for rest in ("-wal", "-shm"):  # of a hub that was half removed
-            files.remove(database.with_name(database.name + rest))
-        copy.replace(database)
-    for name in BESIDE:
-        if name in beside and name != identity.KEY:
-            files.write(folder / name, beside[name])
+        for name in BESIDE:
+            if name in beside and name != identity.KEY:
+                files.write(folder / name, beside[name])
+        if server:
+            _fill(Settings(state=folder, database=server), copy, _key(beside))
+        else:
+            sqlite.remove(database)  # of a hub that was half removed
+            copy.replace(database)
+            files.sync_folder(folder)
     hand_over(folder)
     files.write(folder / identity.KEY, beside[identity.KEY])
     hand_over(folder)
@@ -102,6 +117,28 @@ def hand_over(folder: Path) -> None:
     owner = folder.stat()
     for path in folder.iterdir():
         os.chown(path, owner.st_uid, owner.st_gid, follow_symlinks=False)
+
+
+def _fetch(there: Settings, path: Path, key: str) -> Path:
+    """Copy a database on a server into a file, and return that."""
+    with closing(opening.store(there)) as shared, closing(Store(path)) as copy:
+        opening.check_own(shared.engine.name, shared.meta(), key)
+        copy.become(shared, {})
+    return path
+
+
+def _fill(there: Settings, path: Path, key: str) -> None:
+    """Copy a file into a database on a server, unless this hub's fleet is there."""
+    with closing(opening.store(there)) as shared, closing(Store(path)) as copy:
+        if not shared.meta().get(OWNER):
+            with shared.engine.alone():
+                shared.become(copy, {OWNER: key, STANDING: LIVE})
+        opening.check_own(shared.engine.name, shared.meta(), key)
+
+
+def _key(beside: Mapping[str, bytes]) -> str:
+    seed = sealing.from_text(beside[identity.KEY].decode().strip())
+    return sealing.SigningKey(seed).public
 
 
 def _beside(folder: Path) -> Mapping[str, bytes]:

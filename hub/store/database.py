@@ -1,28 +1,26 @@
-"""The hub's database: SQLite in WAL mode, through SQLAlchemy Core.
+"""The hub's database, SQLite or PostgreSQL, through SQLAlchemy Core.
 
-- What `commit` returned from survives a power cut (``synchronous=FULL``); a batch is
-  one transaction, so nothing is ever half there.
+- What `commit` returned from survives a power cut; a batch is one transaction, so
+  nothing is ever half there.
 - Signed documents are kept as the bytes that were signed, in the order they were
   accepted, which is the order to judge them in again.
 - Plain values in and out, nothing of SQLAlchemy; errors are `StoreError`.
-- Nothing here knows SQLite's dialect beyond the pragmas: the same tables and statements
-  are PostgreSQL's. The schema moves by the Alembic revisions in
-  ``hub/store/migrations``.
+- The same tables and statements serve both (`hub.store.engines`). The schema moves by
+  the Alembic revisions in ``hub/store/migrations``.
 
 Everything blocks; the daemon calls it in one thread of its own.
 """
 
-from collections.abc import Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from collections.abc import Generator, Iterator, Mapping, Sequence
+from contextlib import AbstractContextManager, closing
 from dataclasses import asdict
 from pathlib import Path
-from typing import Any
+from typing import Any, Protocol
 
 import msgspec
 import sqlalchemy as sa
 from msgspec import structs
-from sqlalchemy.engine import Connection, Engine
-from sqlalchemy.exc import DBAPIError, SQLAlchemyError
+from sqlalchemy.engine import Connection
 
 from edge import files
 from edge.api.hub import Event
@@ -35,12 +33,14 @@ from hub.placement.assignments import Holding
 from hub.rollouts.health_reports import Evidence
 from hub.rollouts.shapes import Memory
 from hub.rollouts.under_way import KeptRollout
+from hub.store.engines.sqlite import Sqlite
 from hub.store.records import Batch, ReportRow, Stored
 from hub.store.tables import (
     CERTIFICATES,
     DOCUMENTS,
     EVENTS,
     EVIDENCE,
+    META,
     PLACEMENTS,
     REPORTS,
     ROLLOUTS,
@@ -53,33 +53,80 @@ MIGRATIONS = Path(__file__).parent / "migrations"
 EVENTS_MAX = 10_000
 """Events kept; at about 150 bytes each, 1.5 MB."""
 ANY = Sought()
-BUSY_FOR = 5_000
-"""Milliseconds to wait for `edge-hub status` to finish reading."""
-DAMAGE = ("malformed", "not a database")  # SQLITE_CORRUPT and SQLITE_NOTADB
+ROWS_AT_ONCE = 500
+
+
+class Engine(Protocol):
+    """What differs between databases (`hub.store.engines`)."""
+
+    name: str
+
+    def transaction(self, verb: str) -> AbstractContextManager[Connection]:
+        """Give a connection, and commit; what fails is a `StoreError`."""
+
+    def alone(self) -> AbstractContextManager[None]:
+        """Keep hubs on other machines from leading; raise `StoreError` if one does."""
+
+    def hold_still(self, connection: Connection) -> None:
+        """Have a transaction see one moment, whatever others write meanwhile."""
+
+    def count_on(self, connection: Connection, table: sa.Table) -> None:
+        """Have a table number its rows behind those that were copied into it."""
+
+    def close(self) -> None:
+        """Let go of the database."""
 
 
 class Store:
     """One database; made or brought up to date when opened."""
 
-    def __init__(self, path: Path) -> None:
-        """Open the database at ``path``; raise `StoreError` if it is unusable."""
-        self.path = path
-        self._engine = _engine(path)
+    def __init__(self, where: Path | Engine) -> None:
+        """Open a database, SQLite's at a path; raise `StoreError` if it is unusable."""
+        self.engine: Engine = Sqlite(where) if isinstance(where, Path) else where
         try:
-            with self._errors("open"), self._engine.connect() as connection:
-                _check(connection, path)
-                _bring_up_to_date(connection, path)
+            if not self.is_current():
+                with self.engine.alone(), self.engine.transaction("open") as connection:
+                    _migrate(connection)
         except StoreError:
             self.close()  # which removes what SQLite keeps beside an open database
             raise
 
+    def is_current(self) -> bool:
+        """Return whether its tables are today's; raise `StoreError` for newer ones."""
+        with self.engine.transaction("open") as connection:
+            found = _schema(connection)
+        if found > SCHEMA:
+            raise files.too_new(self.engine.name, found, SCHEMA, "edge-hub")
+        return found == SCHEMA
+
     def close(self) -> None:
-        """Let go of the file."""
-        self._engine.dispose()
+        """Let go of the database."""
+        self.engine.close()
+
+    def become(self, other: "Store", meta: Mapping[str, str]) -> None:
+        """Hold what another one holds at one moment, but for ``meta``; all or none."""
+        with self.engine.transaction("write") as connection:
+            for table in META.sorted_tables:
+                connection.execute(sa.delete(table))
+            with closing(other.rows()) as parts:
+                for table, rows in parts:
+                    connection.execute(sa.insert(table), [*map(_without_nul, rows)])
+            for table in (DOCUMENTS, EVENTS):
+                self.engine.count_on(connection, table)
+            _replace(connection, VALUES, _value_rows(Batch(meta=meta)))
+
+    def rows(self) -> Generator[tuple[sa.Table, list[dict[str, Any]]], None, None]:
+        """Yield everything as of one moment, some rows at a time."""
+        with self.engine.transaction("read") as connection:
+            self.engine.hold_still(connection)
+            for table in META.sorted_tables:
+                found = connection.execute(sa.select(table)).mappings()
+                for rows in found.partitions(ROWS_AT_ONCE):
+                    yield table, [dict(row) for row in rows]
 
     def commit(self, batch: Batch) -> None:
         """Write a batch durably, all of it or nothing."""
-        with self._errors("write"), self._engine.begin() as connection:
+        with self.engine.transaction("write") as connection:
             _write_documents(connection, batch.documents)
             _replace(connection, PLACEMENTS, _placement_rows(batch))
             _replace(connection, CERTIFICATES, _certificate_rows(batch))
@@ -130,7 +177,7 @@ class Store:
     def forget_certificates(self, before: float) -> None:
         """Drop certificates that ended ``before``: no list needs to name them."""
         gone = CERTIFICATES.c.not_after < before
-        with self._errors("write"), self._engine.begin() as connection:
+        with self.engine.transaction("write") as connection:
             connection.execute(sa.delete(CERTIFICATES).where(gone))
 
     def events(
@@ -147,15 +194,8 @@ class Store:
         return {row["key"]: row["value"] for row in self._read(sa.select(VALUES))}
 
     def _read(self, query: sa.Select[Any]) -> list[dict[str, Any]]:
-        with self._errors("read"), self._engine.connect() as connection:
+        with self.engine.transaction("read") as connection:
             return [dict(row) for row in connection.execute(query).mappings()]
-
-    @contextmanager
-    def _errors(self, verb: str) -> Iterator[None]:
-        try:
-            yield
-        except (SQLAlchemyError, OSError) as error:
-            raise StoreError(_sentence(verb, self.path, error)) from error
 
 
 def _about(sought: Sought) -> Iterator[sa.ColumnElement[bool]]:
@@ -176,58 +216,15 @@ def _about(sought: Sought) -> Iterator[sa.ColumnElement[bool]]:
         yield happened_at >= sought.since
 
 
-def _sentence(verb: str, path: Path, error: Exception) -> str:
-    said = str(error.orig) if isinstance(error, DBAPIError) else str(error)
-    if any(word in said for word in DAMAGE):
-        return _damaged(verb, path, said)
-    return f"cannot {verb} {path}: {said}; check the disk's free space and permissions"
-
-
-def _damaged(verb: str, path: Path, said: str) -> str:
-    return (
-        f"cannot {verb} {path}: the database is damaged ({said}); stop the hub, move "
-        f"{path.name}* aside and restore a backup (devices keep running meanwhile)"
-    )
-
-
-def _engine(path: Path) -> Engine:
-    engine = sa.create_engine(f"sqlite:///{path}")
-
-    @sa.event.listens_for(engine, "connect")
-    def _prepare(connection: Any, _record: object) -> None:  # noqa: ANN401 - DB-API
-        connection.execute(f"PRAGMA busy_timeout = {BUSY_FOR}")
-        connection.execute("PRAGMA journal_mode = WAL")
-        connection.execute("PRAGMA synchronous = FULL")
-
-    return engine
-
-
-def _check(connection: Connection, path: Path) -> None:
-    """Find damage now rather than in the middle of a deploy."""
-    if connection.dialect.name != "sqlite":
-        return
-    said = str(connection.execute(sa.text("PRAGMA quick_check(1)")).scalar())
-    if said != "ok":
-        raise StoreError(_damaged("open", path, said.splitlines()[-1]))
-
-
-def _bring_up_to_date(connection: Connection, path: Path) -> None:
-    """Migrate an older database; leave a newer one as it is and raise `StoreError`."""
-    found = _schema(connection)
-    if found > SCHEMA:
-        raise files.too_new(path, found, SCHEMA, "edge-hub")
-    if found == SCHEMA:
-        return
+def _migrate(connection: Connection) -> None:
     # 0.3 s and 10 MiB that a start without a migration does without.
     from alembic import command  # noqa: PLC0415
     from alembic.config import Config  # noqa: PLC0415
 
-    connection.rollback()
     config = Config()
     config.set_main_option("script_location", str(MIGRATIONS))
     config.attributes["connection"] = connection
     command.upgrade(config, SCHEMA)
-    connection.commit()
 
 
 def _schema(connection: Connection) -> str:
@@ -363,9 +360,19 @@ def _write_events(connection: Connection, events: Sequence[Event]) -> None:
     rows = [
         {key: v for key, v in structs.asdict(e).items() if key != "id"} for e in events
     ]
-    connection.execute(sa.insert(EVENTS), rows)
+    connection.execute(sa.insert(EVENTS), [*map(_without_nul, rows)])
     newest = connection.execute(sa.select(sa.func.max(EVENTS.c.id))).scalar() or 0
     connection.execute(sa.delete(EVENTS).where(EVENTS.c.id <= newest - EVENTS_MAX))
+
+
+def _without_nul(row: Mapping[str, object]) -> dict[str, object]:
+    """Return a row that PostgreSQL takes: events repeat what strangers said."""
+    return {
+        key: each.replace("\0", "\N{REPLACEMENT CHARACTER}")
+        if isinstance(each, str)
+        else each
+        for key, each in row.items()
+    }
 
 
 def _stored(row: Mapping[str, Any]) -> Stored:

@@ -26,7 +26,7 @@ from msgspec import Struct
 
 from edge.lab.layout import Machine
 from edge.lab.substrate import Substrate
-from hub.daemon import DATABASE
+from hub.store.opening import DATABASE
 from hub.telemetry.cost import MESSAGE
 from node.settings import PACES
 from node.telemetry.budget import DAY

@@ -9,7 +9,8 @@ from pathlib import Path
 import pytest
 
 from edge import files
-from hub.daemon import DATABASE, LOCK
+from hub.daemon import LOCK
+from hub.store.opening import DATABASE
 from tests.support import programs
 
 NODE = "node.cli"

@@ -14,7 +14,7 @@ Requires = Callable[[str], Iterable[str]]
 def needed(name: str, extra: str, requires: Requires) -> frozenset[str]:
     """Return the names of all distributions that ``name[extra]`` needs, but itself."""
     found: set[str] = set()
-    todo = [(name, extra)]
+    todo = [(name, each) for each in extra.split(",")]
     while todo:
         of, chosen = todo.pop()
         for each in map(Requirement, requires(of)):

@@ -1,5 +1,6 @@
 import sqlite3
-from contextlib import closing
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, closing
 from dataclasses import replace
 from pathlib import Path
 
@@ -19,10 +20,13 @@ from hub.placement.assignments import Holding
 from hub.rollouts.health_reports import Evidence, Proof
 from hub.rollouts.shapes import Memory
 from hub.rollouts.under_way import KeptRollout as Remembered
-from hub.store import database, tables
+from hub.settings import Settings
+from hub.store import database, opening, tables
 from hub.store.database import EVENTS_MAX, SCHEMA, Store
 from hub.store.records import Batch, ReportRow, Stored
 from tests.support import builders as a
+
+Opens = Callable[[], Store]
 
 
 @pytest.fixture(scope="module")
@@ -41,6 +45,16 @@ def path(tmp_path: Path, new: bytes) -> Path:
     return made
 
 
+@pytest.fixture(params=["sqlite", "postgresql"])
+def store(request: pytest.FixtureRequest, path: Path) -> Iterator[Opens]:
+    """Opens one new database, again and again."""
+    is_file = request.param == "sqlite"
+    url = "" if is_file else request.getfixturevalue("postgresql").fresh()
+    chosen = Settings(state=path.parent, database=url)
+    with ExitStack() as opened:
+        yield lambda: opened.enter_context(closing(opening.store(chosen)))
+
+
 def document(kind: str = "node", *counter: int, stream: str = "") -> Stored:
     """A document of which only the place in its stream matters."""
     return Stored(
@@ -53,9 +67,9 @@ def document(kind: str = "node", *counter: int, stream: str = "") -> Stored:
     )
 
 
-def kept(path: Path, *documents: Stored) -> list[tuple[int, ...]]:
+def kept(store: Opens, *documents: Stored) -> list[tuple[int, ...]]:
     """Counters of what is left when documents were written one after the other."""
-    opened = Store(path)
+    opened = store()
     for each in documents:
         opened.commit(Batch(documents=(each,)))
     found = [each.counter for each in opened.documents()]
@@ -63,7 +77,7 @@ def kept(path: Path, *documents: Stored) -> list[tuple[int, ...]]:
     return found
 
 
-def test_what_was_written_is_read_back_after_a_restart(path: Path) -> None:
+def test_what_was_written_is_read_back_after_a_restart(store: Opens) -> None:
     """All of a batch, value for value."""
     batch = Batch(
         documents=(document(),),
@@ -85,10 +99,10 @@ def test_what_was_written_is_read_back_after_a_restart(path: Path) -> None:
         ),
         meta={"fleet": "shop"},
     )
-    first = Store(path)
+    first = store()
     first.commit(batch)
     first.close()
-    again = Store(path)
+    again = store()
     assert again.documents() == batch.documents
     assert again.holdings() == batch.holdings
     assert again.certificates() == batch.certificates
@@ -96,9 +110,9 @@ def test_what_was_written_is_read_back_after_a_restart(path: Path) -> None:
     assert again.meta() == batch.meta
 
 
-def test_what_is_written_again_replaces_what_was_there(path: Path) -> None:
+def test_what_is_written_again_replaces_what_was_there(store: Opens) -> None:
     """One row for each slot, device and key."""
-    opened = Store(path)
+    opened = store()
     for term in (1, 2):
         holding = Holding(node="n1", term=term)
         opened.commit(Batch(holdings={"web/web.1": holding}, meta={"a": str(term)}))
@@ -106,45 +120,45 @@ def test_what_is_written_again_replaces_what_was_there(path: Path) -> None:
     assert opened.meta() == {"a": "2"}
 
 
-def test_the_trust_chain_is_kept_whole(path: Path) -> None:
+def test_the_trust_chain_is_kept_whole(store: Opens) -> None:
     """Everything else is judged by it, from its beginning."""
-    assert kept(path, *(document("trust", n) for n in (1, 2, 3))) == [(1,), (2,), (3,)]
+    assert kept(store, *(document("trust", n) for n in (1, 2, 3))) == [(1,), (2,), (3,)]
 
 
-def test_a_few_revisions_of_a_deployment_are_kept(path: Path) -> None:
+def test_a_few_revisions_of_a_deployment_are_kept(store: Opens) -> None:
     """Enough to look back."""
-    found = kept(path, *(document("deployment", n) for n in range(1, 14)))
+    found = kept(store, *(document("deployment", n) for n in range(1, 14)))
     assert found == [(n,) for n in range(4, 14)]
 
 
-def test_of_most_kinds_the_newest_is_kept(path: Path) -> None:
+def test_of_most_kinds_the_newest_is_kept(store: Opens) -> None:
     """Of the hub's own documents too, whose first number stays the same."""
-    assert kept(path, document("node", 1), document("node", 2)) == [(2,)]
+    assert kept(store, document("node", 1), document("node", 2)) == [(2,)]
     beacons = [document("beacon", 1, 1, n) for n in (1, 2, 3)]
-    assert kept(path, *beacons) == [(2,), (1, 1, 3)]
+    assert kept(store, *beacons) == [(2,), (1, 1, 3)]
 
 
-def test_documents_are_read_in_the_order_they_were_accepted(path: Path) -> None:
+def test_documents_are_read_in_the_order_they_were_accepted(store: Opens) -> None:
     """What is judged by something comes after it."""
     streams = ("trust", "voucher/b", "member/a", "node/a")
     rows = [document(s.partition("/")[0], 1, stream=s) for s in streams]
-    opened = Store(path)
+    opened = store()
     opened.commit(Batch(documents=tuple(rows)))
     assert [each.stream for each in opened.documents()] == list(streams)
 
 
-def test_a_batch_that_fails_leaves_nothing(path: Path) -> None:
+def test_a_batch_that_fails_leaves_nothing(store: Opens) -> None:
     """Half a decision would be worse than none."""
-    opened = Store(path)
+    opened = store()
     broken = Batch(documents=(document(),), meta={"key": None})
     with pytest.raises(StoreError, match="cannot write"):
         opened.commit(broken)
     assert opened.documents() == ()
 
 
-def test_events_are_bounded_and_numbered(path: Path) -> None:
+def test_events_are_bounded_and_numbered(store: Opens) -> None:
     """The newest stay; whoever follows goes on from a number."""
-    opened = Store(path)
+    opened = store()
     many = tuple(
         Event(at=float(n), kind="k", subject="s", text=str(n))
         for n in range(EVENTS_MAX + 5)
@@ -158,9 +172,9 @@ def test_events_are_bounded_and_numbered(path: Path) -> None:
     assert [each.text for each in opened.events(0, 1)] == [many[5].text]
 
 
-def test_an_event_keeps_all_its_parts(path: Path) -> None:
+def test_an_event_keeps_all_its_parts(store: Opens) -> None:
     """Whatever `Event` has, the table has a column for."""
-    opened = Store(path)
+    opened = store()
     event = Event(
         at=2.0,
         happened_at=1.0,
@@ -196,7 +210,7 @@ def test_an_event_keeps_all_its_parts(path: Path) -> None:
         Sought(since=3.5, node="n1"),
     ],
 )
-def test_the_database_finds_what_edgectl_would(path: Path, sought: Sought) -> None:
+def test_the_database_finds_what_edgectl_would(store: Opens, sought: Sought) -> None:
     """One meaning, told twice."""
     parts = ({"site": "shop"}, {"node": "n1"}, {"peer": "n1"}, {"deployment": "web"})
     many = tuple(
@@ -211,7 +225,7 @@ def test_the_database_finds_what_edgectl_would(path: Path, sought: Sought) -> No
         )
         for n in range(8)
     )
-    opened = Store(path)
+    opened = store()
     opened.commit(Batch(events=many))
     expected = tuple(each for each in many if sought.matches(each))
     assert opened.events(None, 100, sought) == opened.events(0, 100, sought) == expected
@@ -232,9 +246,9 @@ def test_events_of_the_release_before_are_read(path: Path) -> None:
     assert found == Event(id=1, at=1.5, kind="k", subject="s", text="t")
 
 
-def test_certificates_that_ended_can_be_forgotten(path: Path) -> None:
+def test_certificates_that_ended_can_be_forgotten(store: Opens) -> None:
     """The list of a fleet does not grow for ever."""
-    opened = Store(path)
+    opened = store()
     rows = tuple(
         Issued(serial=n, subject="n1", key="k", issued_at=0.0, not_after=n, pem=b"")
         for n in (1, 2, 3)
@@ -247,7 +261,7 @@ def test_certificates_that_ended_can_be_forgotten(path: Path) -> None:
 def test_commits_survive_a_power_cut(path: Path) -> None:
     """The write-ahead log is synced before `commit` returns."""
     opened = Store(path)
-    with opened._engine.connect() as connection:  # noqa: SLF001 - what it was told
+    with opened.engine.transaction("read") as connection:
         said = [
             connection.exec_driver_sql(f"PRAGMA {name}").scalar()
             for name in ("journal_mode", "synchronous")
@@ -307,25 +321,32 @@ def test_the_schema_is_where_the_migrations_lead() -> None:
     assert ScriptDirectory.from_config(config).get_current_head() == SCHEMA
 
 
-def test_migrated_tables_are_those_the_store_knows(path: Path) -> None:
+def test_migrated_tables_are_those_the_store_knows(store: Opens) -> None:
     """Names and columns, in both directions."""
-    Store(path).close()
-    with sqlite3.connect(path) as raw:
+    with store().engine.transaction("read") as raw:
         for table in tables.META.sorted_tables:
-            rows = raw.execute(f"PRAGMA table_info({table.name})").fetchall()
-            assert {row[1] for row in rows} == set(table.columns.keys())
+            rows = sa.inspect(raw).get_columns(table.name)
+            assert {row["name"] for row in rows} == set(table.columns.keys())
 
 
-def test_the_version_to_go_back_to_stays(path: Path) -> None:
+def test_no_text_of_a_stranger_holds_up_the_events(store: Opens) -> None:
+    """What is not written is tried again, for ever."""
+    opened = store()
+    opened.commit(Batch(events=(Event(at=1.0, kind="k", subject="%s'", text="ü\0"),)))
+    (found,) = opened.events(0, 9)
+    assert (found.subject, found.text) == ("%s'", "ü\N{REPLACEMENT CHARACTER}")
+
+
+def test_the_version_to_go_back_to_stays(store: Opens) -> None:
     """However old it is: devices that come late need it."""
     rows = [document("deployment", n) for n in range(1, 14)]
     spared = [replace(each, spares=1) for each in rows]
-    assert kept(path, *spared) == [(1,), *((n,) for n in range(4, 14))]
+    assert kept(store, *spared) == [(1,), *((n,) for n in range(4, 14))]
 
 
-def test_what_is_remembered_of_rollouts_survives(path: Path) -> None:
+def test_what_is_remembered_of_rollouts_survives(store: Opens) -> None:
     """One memory a deployment: that of its newest version."""
-    opened = Store(path)
+    opened = store()
     for version in (2, 3):
         memory = Memory(since=1.0, progress_at=2.0, wave=version, doubted={"a": 1.5})
         opened.commit(
@@ -335,15 +356,14 @@ def test_what_is_remembered_of_rollouts_survives(path: Path) -> None:
     assert (found.version, found.memory) == (3, memory)
 
 
-def test_a_memory_that_cannot_be_read_is_lost(path: Path) -> None:
+def test_a_memory_that_cannot_be_read_is_lost(store: Opens) -> None:
     """The rollout is looked at anew; the hub starts all the same."""
-    opened = Store(path)
+    opened = store()
     memory = Memory(since=1.0, progress_at=2.0)
     opened.commit(Batch(rollouts={"web": Remembered(version=2, memory=memory)}))
-    opened.close()
-    with closing(sqlite3.connect(path)) as database, database:
-        database.execute("UPDATE rollouts SET memory = x'00'")
-    assert Store(path).rollouts() == {}
+    with opened.engine.transaction("write") as raw:
+        raw.execute(sa.update(tables.ROLLOUTS).values(memory=b"?"))
+    assert store().rollouts() == {}
 
 
 def sent_on(envelope: bytes) -> Evidence:
@@ -354,13 +374,12 @@ def sent_on(envelope: bytes) -> Evidence:
     return Evidence(version=2, waves={1: (proof,)}, bad=(proof,))
 
 
-def test_reports_that_rollouts_send_on_survive(path: Path) -> None:
+def test_reports_that_rollouts_send_on_survive(store: Opens) -> None:
     """Byte for byte; one that is damaged is no evidence."""
-    opened = Store(path)
+    opened = store()
     whole = sent_on(a.signed(a.report(a.Device("n1"))))
     opened.commit(Batch(evidence={"web": whole, "other": sent_on(b"{}")}))
     assert opened.evidence() == {"web": whole}
-    opened.close()
-    with closing(sqlite3.connect(path)) as database, database:
-        database.execute("UPDATE evidence SET proofs = x'00'")
-    assert Store(path).evidence() == {}
+    with opened.engine.transaction("write") as raw:
+        raw.execute(sa.update(tables.EVIDENCE).values(proofs=b"?"))
+    assert store().evidence() == {}

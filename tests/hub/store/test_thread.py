@@ -30,5 +30,5 @@ async def test_an_empty_batch_costs_nothing(tmp_path: Path) -> None:
     """Nothing is written for nothing."""
     store = Store(tmp_path / "hub.db")
     async with Archive(store) as archive:
-        store.path.unlink()
+        Path(store.engine.name).unlink()
         await archive.commit(Batch())

@@ -1,0 +1,1 @@
+"""Open this to change what differs between SQLite and PostgreSQL."""

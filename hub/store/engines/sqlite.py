@@ -1,0 +1,87 @@
+"""A database in one file: SQLite in WAL mode, synced at each commit."""
+
+from collections.abc import Iterator
+from contextlib import AbstractContextManager, contextmanager, nullcontext
+from pathlib import Path
+from typing import Any
+
+import sqlalchemy as sa
+from sqlalchemy.engine import Connection
+from sqlalchemy.exc import DBAPIError, SQLAlchemyError
+
+from edge import files
+from edge.errors import StoreError
+
+BUSY_FOR = 5_000
+"""Milliseconds to wait for `edge-hub status` to finish reading."""
+DAMAGE = ("malformed", "not a database")  # SQLITE_CORRUPT and SQLITE_NOTADB
+
+
+class Sqlite:
+    """Implements `hub.store.database.Engine`."""
+
+    def __init__(self, path: Path) -> None:
+        """Find damage now rather than in the middle of a deploy."""
+        self.name = str(path)
+        self._path = path
+        self._engine = sa.create_engine(f"sqlite:///{path}")
+        sa.event.listen(self._engine, "connect", _prepare)
+        try:
+            self._check()
+        except StoreError:
+            self.close()
+            raise
+
+    @contextmanager
+    def transaction(self, verb: str) -> Iterator[Connection]:
+        """Give a connection, and commit; what fails is a `StoreError`."""
+        try:
+            with self._engine.connect() as connection:
+                yield connection
+                connection.commit()
+        except (SQLAlchemyError, OSError) as error:
+            said = str(error.orig) if isinstance(error, DBAPIError) else str(error)
+            if any(word in said for word in DAMAGE):
+                raise self._damaged(verb, said) from error
+            advice = "check the disk's free space and permissions"
+            raise StoreError(f"cannot {verb} {self.name}: {said}; {advice}") from error
+
+    def alone(self) -> AbstractContextManager[None]:
+        """Keep nobody out: no other machine has this file."""
+        return nullcontext()
+
+    def hold_still(self, connection: Connection) -> None:
+        """Begin a transaction now; Python's driver would wait for a write."""
+        connection.exec_driver_sql("BEGIN")
+
+    def count_on(self, connection: Connection, table: sa.Table) -> None:
+        """Leave it to SQLite, which goes on behind the highest number."""
+
+    def close(self) -> None:
+        """Let go of the file."""
+        self._engine.dispose()
+
+    def _check(self) -> None:
+        with self.transaction("open") as connection:
+            said = str(connection.exec_driver_sql("PRAGMA quick_check(1)").scalar())
+        if said != "ok":
+            raise self._damaged("open", said.splitlines()[-1])
+
+    def _damaged(self, verb: str, said: str) -> StoreError:
+        return StoreError(
+            f"cannot {verb} {self.name}: the database is damaged ({said}); stop the "
+            f"hub, move {self._path.name}* aside and restore a backup (devices keep "
+            "running meanwhile)"
+        )
+
+
+def remove(path: Path) -> None:
+    """Remove a database with its log, which the next one would take for its own."""
+    for end in ("", "-wal", "-shm"):
+        files.remove(path.with_name(path.name + end))
+
+
+def _prepare(connection: Any, _record: object) -> None:  # noqa: ANN401 - DB-API
+    connection.execute(f"PRAGMA busy_timeout = {BUSY_FOR}")
+    connection.execute("PRAGMA journal_mode = WAL")
+    connection.execute("PRAGMA synchronous = FULL")

@@ -1,0 +1,107 @@
+"""What only a server can do to a hub, on a real one."""
+
+import os
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+
+from edge.errors import ConfigError, StoreAway, StoreError
+from edge.lab import programs
+from edge.lab.engines.postgresql import NOT_ROOT, PASSWORD
+from hub import settings
+from hub.store.database import Store
+from hub.store.engines.postgres import Postgres
+from hub.store.records import Batch
+from tests.support import postgres
+from tests.support.hubs import free_port
+
+NONE = Path("/nonexistent")
+OTHERS_END = """SELECT pg_terminate_backend(pid, 10000) FROM pg_stat_activity
+    WHERE datname = current_database() AND pid != pg_backend_pid()"""
+
+
+def test_who_lost_the_lock_never_writes_again(postgresql) -> None:
+    """SQLAlchemy would connect anew at the second try."""
+    url = postgresql.fresh()
+    with closing(Store(first := Postgres(url, NONE))) as store:
+        assert first.lock()
+        with closing(Postgres(url, NONE)) as second:
+            assert not second.lock()
+        postgres.ask(url, OTHERS_END)
+        for _ in range(3):
+            with pytest.raises(StoreAway, match="cannot write"):
+                store.commit(Batch(meta={"late": "yes"}))
+    assert postgres.ask(url, "SELECT * FROM meta") == []
+
+
+def test_tables_do_not_change_under_a_leader(postgresql) -> None:
+    """A newer hub waits until the older one is stopped."""
+    url = postgresql.fresh()
+    with closing(Postgres(url, NONE)) as older:
+        assert older.lock()
+        with pytest.raises(StoreAway, match="stop every other hub"):
+            Store(Postgres(url, NONE))
+
+
+def test_commits_wait_for_the_disk_whatever_the_server_prefers(postgresql) -> None:
+    """What was accepted is never lost."""
+    url = f"{postgresql.fresh()}?options=-csynchronous_commit%3Doff"
+    with closing(Postgres(url, NONE)) as ours, ours.transaction("read") as raw:
+        assert raw.exec_driver_sql("SHOW synchronous_commit").scalar() == "on"
+
+
+def test_a_database_that_cannot_keep_every_text_is_refused(postgresql) -> None:
+    """Now, and not at the first event with an arrow in it."""
+    with pytest.raises(StoreError, match="LATIN1; make it anew"):
+        Postgres(postgresql.fresh("ENCODING LATIN1 TEMPLATE template0"), NONE)
+
+
+def test_the_password_may_be_in_a_file(postgresql, tmp_path: Path) -> None:
+    """Under systemd the hub has no home for a .pgpass."""
+    url, file = settings.without_password(postgresql.url()), tmp_path / "pgpass"
+    with pytest.raises(StoreAway, match="in `pgpass`"):
+        Postgres(url, file)
+    file.touch(mode=0o600)
+    file.write_text(f"*:*:*:*:{(postgresql.folder / PASSWORD).read_text()}\n")
+    Postgres(url, file).close()
+
+
+@pytest.mark.parametrize(
+    "url",
+    [
+        "postgresql://tutti:s3cret@HERE/postgres",
+        "postgresql://tutti@HERE/postgres?password=s3cret",
+        "postgresql://tutti:s3cret%zz@HERE/postgres",
+        "postgresql://tutti:a@s3cret@HERE/postgres",
+        "postgresql://tutti:s3cret/b@HERE/postgres",
+        "mysql://tutti:s3cret@HERE/postgres",
+        "host=HERE password=s3cret",
+    ],
+)
+def test_no_error_repeats_a_password(postgresql, url: str) -> None:
+    """Errors go to logs, and to whoever asks the API."""
+    url = url.replace("HERE", f"127.0.0.1:{postgresql.port}")
+    with pytest.raises(ConfigError, match="cannot") as caught:
+        Postgres(settings.database(url, "hub.toml"), NONE)
+    assert "s3cret" not in str(caught.value)
+
+
+@pytest.mark.parametrize("mode", ["transaction", "session"])
+def test_a_pooler_is_refused(postgresql, tmp_path: Path, mode: str) -> None:
+    """It would keep the lock of a dead hub, or lend it to a second one."""
+    port, password = free_port(), (postgresql.folder / PASSWORD).read_text()
+    behind = f"host=127.0.0.1 port={postgresql.port} user=tutti password={password}"
+    (tmp_path / "ini").write_text(
+        f"[databases]\npostgres = {behind}\n[pgbouncer]\npool_mode = {mode}\n"
+        f"listen_addr = 127.0.0.1\nlisten_port = {port}\n"
+        "auth_type = any\nunix_socket_dir =\n"
+    )
+    nobody = NOT_ROOT if os.geteuid() == 0 else ()
+    words = (*nobody, programs.find("pgbouncer"), str(tmp_path / "ini"))
+    url = f"postgresql://tutti@127.0.0.1:{port}/postgres"
+    with (
+        postgres.running(words, tmp_path / "log", url),
+        pytest.raises(StoreError, match="a pooler is in between"),
+    ):
+        Postgres(url, NONE)
