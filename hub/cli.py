@@ -251,9 +251,27 @@ def _status(options: argparse.Namespace, chosen: Settings) -> int:
             "fleet": meta.get(FLEET, ""),
             "database": store.engine.name,
             "running": _is_running(chosen),
+            **({"hubs": _hubs(options, chosen, meta)} if chosen.database else {}),
         },
     )
     return 0
+
+
+def _hubs(
+    options: argparse.Namespace, chosen: Settings, meta: dict[str, str]
+) -> object:
+    """Return who leads and who follows, as it is printed."""
+    import msgspec
+
+    from hub.leadership import seats
+    from hub.store import opening
+
+    with closing(opening.server(chosen)) as shared:
+        found = seats.rows(shared.seats(), meta)
+    if options.o == "json":
+        return msgspec.to_builtins(found)
+    lines = (f"{each.told} since {time.ctime(each.since)}" for each in found)
+    return f"\n{'':13}".join(lines) or "none runs"
 
 
 def _broker(options: argparse.Namespace, chosen: Settings) -> int:

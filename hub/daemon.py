@@ -2,7 +2,8 @@
 
 Before an operator adopts the hub it only answers who it is and takes the first trust
 documents; afterwards the broker's side starts, without a restart. Every loop looks at
-the state anew, so whatever a crash interrupted is done after the next start.
+the state anew, so whatever a crash interrupted is done after the next start. With a
+shared database, all of this is what the leader does (`hub.leadership`).
 """
 
 import asyncio
@@ -17,6 +18,7 @@ import time
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager, suppress
 from datetime import UTC, datetime
+from functools import partial
 from pathlib import Path
 from random import SystemRandom
 from urllib.parse import urlsplit
@@ -35,6 +37,7 @@ from hub.dashboard.front import Front
 from hub.intake import adoption
 from hub.intake.writer import Desk
 from hub.keys import identity
+from hub.leadership.office import Candidate, Office
 from hub.placement.doors import Meeting
 from hub.relay import loop as relay
 from hub.settings import EVERYWHERE, Settings, command
@@ -78,24 +81,31 @@ async def run(settings: Settings) -> None:
     """Run the hub until SIGTERM or SIGINT; raise `ConfigError` if it cannot start."""
     child.raise_descriptors(os.getpid(), FILES_MAX)
     with locked(settings.state):
-        while await _live(settings):
+        stop = _stop_signal()
+        live = partial(_live, settings, stop)
+        while await (
+            Candidate(chosen=settings, lead=live, stop=stop, say=say).run()
+            if settings.database
+            else live(None)
+        ):
             say("starts anew with the keys of the hub that the fleet had lost")
 
 
-async def _live(settings: Settings) -> bool:
+async def _live(settings: Settings, stop: asyncio.Event, office: Office | None) -> bool:
     """Run the hub until it has to end; return whether it is another one by then."""
     # First the database: if a newer release left it, nothing may be written.
-    store = opening.store(settings)
+    store = office.store if office else opening.store(settings)
     async with Archive(store) as archive:
         take_keys(store, settings.state)
         me = identity.load(settings.state)
-        if settings.database or store.meta().get(opening.STANDING):
+        if store.meta().get(opening.STANDING):
             opening.check_own(store.engine.name, store.meta(), me.key.public)
         own = addresses.reachable(netlink.machine())
         me = identity.with_server(me, settings.names(own), time.time())
         life = settings.certificate_days * DAY
         desk = Desk(me, archive, time.time, life)
-        await desk.open()
+        is_known = office and office.state.hub == me.key.public
+        await desk.open(office.state if office and is_known else None)
         at = settings.relay_at
         desk.state.relay = Meeting(host=at.host, port=at.port) if at else None
         check_clock(desk.state, time.time())
@@ -103,7 +113,7 @@ async def _live(settings: Settings) -> bool:
         # What is here now stays: looking for garbage among it holds up every answer.
         gc.freeze()
         gc.set_threshold(GARBAGE_AFTER)
-        await _serve(settings, desk)
+        await _serve(settings, desk, stop, office)
         await desk.flush()
         return desk.replaced.is_set()
 
@@ -155,7 +165,9 @@ def check_clock(state: State, now: float) -> None:
         raise ConfigError(f"{problem}; set the clock (is NTP running?), then start")
 
 
-async def _serve(settings: Settings, desk: Desk) -> None:
+async def _serve(
+    settings: Settings, desk: Desk, stop: asyncio.Event, office: Office | None
+) -> None:
     said = Word(
         url=settings.url,
         broker=settings.broker_url,
@@ -166,15 +178,17 @@ async def _serve(settings: Settings, desk: Desk) -> None:
     api = Api(desk, said)
     front = Front(desk, api, said)
     context = identity.server_context(desk.identity)
-    listening = server.bind(settings.api.host, settings.api.port)
-    stop = _stop_signal()
-    async with server.serving(api.app, listening, context, desk.backlog.counters):
+    at, counters = settings.api, desk.backlog.counters
+    listening = office.listening if office else server.bind(at.host, at.port)
+    is_hub = office.is_hub if office else None
+    async with server.serving(api.app, listening, context, counters, is_hub=is_hub):
         say(f"serving {settings.url} from {settings.state}")
         if not desk.state.is_adopted:
             shown = identity.fingerprint(desk.identity)
             shown += f":{desk.code}" if desk.code else ""
             say(f"adopt it: edgectl hub adopt {settings.url} --fingerprint {shown}")
         link = Link(desk=desk, settings=settings, rng=SystemRandom(), say=say)
+        link.check = office.pulse.confirm if office else None
         async with asyncio.TaskGroup() as group:
             tasks = [
                 group.create_task(each)
@@ -188,6 +202,7 @@ async def _serve(settings: Settings, desk: Desk) -> None:
                     link.run(),
                     front.receive(settings, say),
                     relay.run(desk, say),
+                    *([office.tell(desk)] if office else ()),
                 )
             ]
             await _either(stop, desk.replaced)

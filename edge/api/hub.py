@@ -33,6 +33,30 @@ class HubWord(Struct, frozen=True, kw_only=True):
     ] = ""
 
 
+class HubRow(Struct, frozen=True, kw_only=True):
+    """One of the hubs that share a database."""
+
+    address: Annotated[str, Meta(description="where the other hubs reach it")]
+    role: Annotated[
+        str,
+        Meta(description="`leader`, `follower`, or `silent`: connected, and it hangs"),
+    ]
+    since: At = 0.0
+    term: Annotated[Counter, Meta(description="the leader's; rises with each one")] = 0
+
+    @property
+    def told(self) -> str:
+        """Return it for people, to be followed by since when."""
+        does = {"leader": f"leads in term {self.term}", "follower": "follows"}
+        return f"{self.address} {does.get(self.role, f'is {self.role}')}"
+
+
+class Hubs(Struct, frozen=True, kw_only=True):
+    """The leader first; none for a hub with a database of its own."""
+
+    hubs: tuple[HubRow, ...] = ()
+
+
 class Packages(Struct, frozen=True, kw_only=True):
     """Debian packages of devices that a hub hands out, by the names of their files."""
 

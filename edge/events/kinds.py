@@ -43,6 +43,7 @@ KINDS: Mapping[str, Kind] = {
     "homeless": Kind("device", "Its device is gone, and no neighbour can take it."),
     "image": Kind("device", "An image was removed."),
     "kept": Kind("device", "Two devices ran one replica; this copy stays."),
+    "leadership": Kind("hub", "One of several hubs leads, follows, hangs or is gone."),
     "leaving": Kind("device", "A device hands over what it can, and goes."),
     "left": Kind("device", "The version before was kept beside for long enough."),
     "link": Kind("hub", "A link to the dashboard was made or revoked."),

@@ -17,6 +17,7 @@ Messages may come twice (QoS 1, overlapping subscriptions): handlers are idempot
 import asyncio
 import math
 from collections import Counter
+from collections.abc import Awaitable, Callable
 from random import Random
 from types import TracebackType
 from typing import Self
@@ -43,6 +44,8 @@ EVENTS_MAX = 64  # connection events kept for a consumer that does not look
 # the count is no proof of bad faith; the bytes (see `_receive`) are the hard limit.
 WAITING_MAX = 1024
 
+Check = Callable[[], Awaitable[None]]
+"""Comes before each attempt to connect; what it raises ends the client."""
 _Delivered = tuple[Connection, Received]
 
 
@@ -54,7 +57,10 @@ class Broker:
     ``queue_max``), ``forgotten`` (connection events nobody took).
     """
 
-    def __init__(self, settings: Settings, *, rng: Random) -> None:
+    def __init__(
+        self, settings: Settings, *, rng: Random, check: Check | None = None
+    ) -> None:
+        self._check = check
         self.counters: Counter[str] = Counter()
         self._settings = settings
         self._rng = rng
@@ -165,6 +171,8 @@ class Broker:
             # What the last connection brought must be taken before more may come.
             await self._drained.wait()
             self._since = math.inf
+            if self._check is not None:
+                await self._check()
             end = await self._session()
             if end.reason != self._said:
                 self._announce(end)

@@ -211,15 +211,21 @@ async def _shake_hands(secured: ssl.SSLSocket) -> None:
         try:
             secured.do_handshake()
         except ssl.SSLWantReadError:
-            await _ready(secured, loop.add_reader, loop.remove_reader)
+            await readable(secured)
         except ssl.SSLWantWriteError:
             await _ready(secured, loop.add_writer, loop.remove_writer)
         else:
             return
 
 
+async def readable(sock: socket.socket) -> None:
+    """Return when a socket has something to be taken."""
+    loop = asyncio.get_running_loop()
+    await _ready(sock, loop.add_reader, loop.remove_reader)
+
+
 async def _ready(
-    sock: ssl.SSLSocket,
+    sock: socket.socket,
     add: Callable[[int, Callable[[], None]], None],
     remove: Callable[[int], bool],
 ) -> None:

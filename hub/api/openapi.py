@@ -22,6 +22,7 @@ from edge.api.hub import (
     Counters,
     Error,
     Events,
+    Hubs,
     HubWord,
     Packages,
     Results,
@@ -305,6 +306,7 @@ PATHS: Object = {
         )
     },
     "/v1/alerts": {"get": _polled("What is wrong now, and what ended lately", Alerts)},
+    "/v1/hubs": {"get": _private("Which hub leads, and which follow", Hubs)},
     "/v1/counters": {
         "get": _private(
             "How often what was refused",

@@ -13,6 +13,7 @@ from hub.settings import EVERYWHERE, Place
 
 CONNECT_WITHIN = 10.0  # seconds
 PIECE = 64 * 1024  # bytes
+Line = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 
 
 async def run(places: Sequence[Place], target: str, ends: asyncio.Event) -> None:
@@ -34,7 +35,7 @@ async def _serve(place: Place, target: str) -> asyncio.Server:
         except (OSError, TimeoutError):
             writer.close()  # the device tries again
             return
-        await _join((reader, there[1]), (there[0], writer))
+        await join((reader, writer), there)
 
     host = None if place.host in EVERYWHERE else place.host
     try:
@@ -44,17 +45,16 @@ async def _serve(place: Place, target: str) -> asyncio.Server:
         raise ConfigError(f"{problem}; stop the hub on this machine first") from error
 
 
-async def _join(
-    *ways: tuple[asyncio.StreamReader, asyncio.StreamWriter],
-) -> None:
-    """Copy both ways until one side is done with both."""
+async def join(caller: Line, called: Line) -> None:
+    """Copy both ways until who was called is done: a caller may never say so."""
     try:
         async with asyncio.TaskGroup() as group:
-            for reader, writer in ways:
-                group.create_task(_copy(reader, writer))
+            asking = group.create_task(_copy(caller[0], called[1]))
+            await _copy(called[0], caller[1])
+            asking.cancel()
     finally:
-        for _, writer in ways:
-            writer.close()
+        caller[1].close()
+        called[1].close()
 
 
 async def _copy(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -62,5 +62,6 @@ async def _copy(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> N
         while piece := await reader.read(PIECE):
             writer.write(piece)
             await writer.drain()
+    with suppress(OSError):
         if writer.can_write_eof():
             writer.write_eof()

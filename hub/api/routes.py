@@ -30,6 +30,7 @@ from edge.api.hub import (
     Challenge,
     Counters,
     Events,
+    Hubs,
     HubWord,
     Packages,
     Results,
@@ -116,6 +117,7 @@ class Api:
         guarded = self.guarded
         return [
             Route("/v1/hub", self.hub),
+            Route("/v1/hubs", guarded(self.hubs)),
             Route("/v1/trust", self.trust),
             Route("/v1/revocation", self.revocation),
             Route("/v1/crl", broker.crl),
@@ -170,6 +172,10 @@ class Api:
                 box=self._desk.box,
             )
         )
+
+    async def hubs(self, _request: Request) -> Response:
+        """Return who leads and who follows."""
+        return requests.as_json(Hubs(hubs=self._desk.hubs))
 
     async def trust(self, request: Request) -> Response:
         """Return trust documents, newer ones only if asked so."""

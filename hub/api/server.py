@@ -17,6 +17,7 @@ import ssl
 from collections import Counter
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from contextlib import asynccontextmanager, contextmanager
+from functools import partial
 from typing import Any
 
 import h11
@@ -24,7 +25,7 @@ import uvicorn
 from uvicorn.protocols.http.h11_impl import H11Protocol
 
 from edge.errors import ConfigError
-from hub.api.entrance import Entrance
+from hub.api.entrance import Entrance, IsHub
 from hub.api.requests import BODY_WITHIN
 from hub.fleet.rates import Crowd
 
@@ -47,15 +48,17 @@ class _Guest(H11Protocol):
     Once a request is being answered, the application has its own deadlines.
     """
 
-    def __init__(self, server: "_Server", gone: asyncio.Event) -> None:
+    def __init__(self, server: "_Server", gone: asyncio.Event, caller: str) -> None:
         super().__init__(server.config, server.server_state, app_state={})
         self._silent_for = server.crowd.silent_for
         self._gone = gone
+        self._caller = caller
         self._awaited: object = None  # what has to arrive: h11's state of the client
         self._deadline: asyncio.TimerHandle | None = None
 
     def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override]  # as uvicorn's
         super().connection_made(transport)
+        self.client = (self._caller, 0)  # another hub may have handed it on
         self._look()
 
     def data_received(self, data: bytes) -> None:
@@ -124,12 +127,14 @@ def bind(address: str, port: int) -> socket.socket:
 
 
 @asynccontextmanager
-async def serving(
+async def serving(  # noqa: PLR0913 - what is served, where, and to whom
     application: Application,
     listening: socket.socket,
     context: ssl.SSLContext,
     counters: Counter[str],
     crowd: Crowd = CROWD,
+    *,
+    is_hub: IsHub | None = None,
 ) -> AsyncIterator[None]:
     """Serve while the context is open; ``counters`` learn what was refused."""
     config = uvicorn.Config(
@@ -148,13 +153,11 @@ async def serving(
         timeout_graceful_shutdown=GOODBYE_WITHIN,
     )
     server = _Server(config, crowd)
-    entrance = Entrance(context, crowd, counters)
+    entrance = Entrance(context, crowd, counters, is_hub)
     async with asyncio.TaskGroup() as tasks:
         tasks.create_task(server.serve(sockets=[]))
         await server.ready.wait()
-        receiving = tasks.create_task(
-            entrance.run(listening, lambda gone: _Guest(server, gone))
-        )
+        receiving = tasks.create_task(entrance.run(listening, partial(_Guest, server)))
         try:
             yield
         finally:

@@ -13,7 +13,7 @@ from random import Random
 from edge import tls, topics
 from edge.errors import StoreError
 from edge.mqtt import connection
-from edge.mqtt.client import Broker
+from edge.mqtt.client import Broker, Check
 from edge.mqtt.events import Connected, Delivery, Disconnected, Message
 from edge.names import HUB_IDENTITY, FleetName, NodeName
 from edge.remote import frames
@@ -57,6 +57,8 @@ class Link:
     settings: Settings
     rng: Random
     say: Say
+    check: Check | None = None
+    """Whether we still lead: our connection would throw the next leader out."""
     starts: int = 0
     """How often the hub's own broker had been started when we connected last."""
 
@@ -82,7 +84,7 @@ class Link:
             if own is not None:
                 tasks.create_task(own.run())
                 await own.ready.wait()
-            async with Broker(settings, rng=self.rng) as broker:
+            async with Broker(settings, rng=self.rng, check=self.check) as broker:
                 publisher = Publisher(self.desk, broker, is_own=own is not None)
                 examiner = Examiner(self.desk, broker, settings)
                 tasks.create_task(examiner.run())

@@ -43,6 +43,7 @@ class Front:
         backdrop = Backdrop(
             version=self._word.version,
             url=self._word.url,
+            hubs=self._desk.hubs,
             zone=datetime.fromtimestamp(now, UTC).astimezone().tzinfo or UTC,
             events=await self._desk.archive.events(None, EVENTS_SEEN),
             alerts=self._desk.alerts.alerts,

@@ -18,7 +18,7 @@ from edge.sealing import SigningKey
 from edge.trust import Ledger
 from hub.fleet import devices
 from hub.placement import assignments, drains, site_plans, takeovers
-from hub.placement.assignments import HUB_TERM, Desired, Plan, SoFar
+from hub.placement.assignments import Desired, Plan, SoFar
 from hub.placement.moves import Ground
 from hub.placement.site_plans import Succession
 from hub.rollouts import health_reports, under_way, units
@@ -136,13 +136,13 @@ def apply(state: State, decision: Decision, signed: Iterable[Signed]) -> None:
     state.is_handing_over = decision.plan.is_handing_over
 
 
-def next_beacon(ledger: Ledger, now: float) -> Beacon:
+def next_beacon(ledger: Ledger, now: float, term: int = 1) -> Beacon:
     """Return the hub's word that what it published is fresh."""
     head = ledger.head("beacon")
     return Beacon(
         fleet=ledger.fleet,
         generation=ledger.trust.generation if ledger.trust else 1,
-        term=HUB_TERM,
+        term=term,
         seq=head.counter[-1] + 1 if head else 1,
         at=now,
     )
@@ -205,6 +205,7 @@ def _placed(
         deployments=ground.deployments,
         places=placed.places,
         generation=ledger.trust.generation if ledger.trust else 1,
+        term=state.term,
         staged=ground.staged,
         before=ground.before,
     )
@@ -257,6 +258,7 @@ def _outlook(
         last=ledger.plans,
         floors=state.floors,
         signed_at=state.planned_at,
+        term=state.term,
         relay=state.relay,
     )
 

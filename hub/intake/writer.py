@@ -18,7 +18,7 @@ from msgspec import Struct
 
 from edge import envelope
 from edge.api.alerts import Alerts
-from edge.api.hub import Result
+from edge.api.hub import HubRow, Result
 from edge.documents import Assignment, Document, Plan
 from edge.errors import ConfigError, TrustError, WireError
 from edge.events.parts import Parts
@@ -78,6 +78,8 @@ class Desk:
         self.changes = Changes()
         self.alerts = Alerts()
         """What is wrong now, as `hub.alerts` found it last."""
+        self.hubs: tuple[HubRow, ...] = ()
+        """Those that share a database, as `hub.leadership` found them last."""
         self.calls = Mailboxes()
         self.adopted = asyncio.Event()
         self.replaced = asyncio.Event()
@@ -96,8 +98,11 @@ class Desk:
         self._news: list[News] = []
         """What the decision that is being written changes; told when it is written."""
 
-    async def open(self) -> None:
-        """Read the database."""
+    async def open(self, known: State | None = None) -> None:
+        """Read the database, unless all of it is ``known``: a follower read along."""
+        if known is not None:
+            self._meta = await self.archive.meta()
+            self.state, self._is_stale = known, False
         async with self._writing():
             pass
         for stream in self.state.damaged:
@@ -191,7 +196,7 @@ class Desk:
             return
         async with self._writing():
             now = self.clock()
-            document = decision.next_beacon(self.state.ledger, now)
+            document = decision.next_beacon(self.state.ledger, now, self.state.term)
             signed = decision.sign(document, self.identity.key)
             self.state.take_own(signed.document, signed.digest, signed.envelope)
             await self.archive.commit(Batch(documents=(_stored(signed, now),)))

@@ -28,8 +28,6 @@ from edge.names import NodeName, Slot
 from hub.fleet.devices import Standing
 from hub.placement import companies, fencing, moves
 
-HUB_TERM = 1
-"""One hub leads; an election among several will raise it."""
 REPLICAS_MAX = 1024  # `edge.documents.Assignment` carries no more
 
 Before = Mapping[Slot, Mapping[NodeName, ReplicaPlace]]
@@ -49,6 +47,8 @@ class Desired(Struct, frozen=True, kw_only=True):
     places: Mapping[Slot, NodeName]
     generation: int
     """Root's; assignments of an older one count nothing any more."""
+    term: int = 1
+    """Of the hub that leads."""
     staged: frozenset[str] = frozenset()
     """Deployments under a rollout: they move nothing but what they must."""
     before: Mapping[str, Deployment] = field(default_factory=dict)
@@ -387,7 +387,7 @@ def _changed(
             node=name,
             device=standing.device,
             generation=desired.generation,
-            term=HUB_TERM,
+            term=desired.term,
             seq=max(last.seq if last else 0, floor) + 1,
             replicas=replicas,
         )

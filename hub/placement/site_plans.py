@@ -32,7 +32,6 @@ from edge.placement import devices
 from edge.services.policy import is_reached_from_afar
 from hub.fleet.devices import Standing
 from hub.placement import doors, moves, numbers
-from hub.placement.assignments import HUB_TERM
 from hub.placement.doors import Meeting
 from hub.placement.moves import Asked, Ground
 
@@ -55,6 +54,8 @@ class PlanInput(Struct, frozen=True, kw_only=True):
     ground: Ground
     assignments: Mapping[str, Assignment]
     """By device id."""
+    term: int = 1
+    """Of the hub that leads; another one is no reason for another plan."""
     sealed: Mapping[str, frozenset[str]] = field(default_factory=dict)
     """Device id → names of the secrets sealed to it."""
     versions: Mapping[str, tuple[int, int]] = field(default_factory=dict)
@@ -273,7 +274,7 @@ def _plan(
         fleet=known.fleet,
         site=site,
         generation=known.generation,
-        term=HUB_TERM,
+        term=known.term,
         seq=max(last.seq if last else 0, floor) + 1,
         members=tuple(_member(known, each, needs, links.numbers) for each in members),
         slots=tuple(sorted((each.slot for each in movable), key=lambda it: it.slot)),
@@ -282,7 +283,10 @@ def _plan(
 
 
 def _is_signed(last: Plan | None, made: Plan) -> bool:
-    return last is not None and msgspec.structs.replace(made, seq=last.seq) == last
+    return (
+        last is not None
+        and msgspec.structs.replace(made, term=last.term, seq=last.seq) == last
+    )
 
 
 def _rests_until(

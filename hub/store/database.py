@@ -146,6 +146,27 @@ class Store:
         query = sa.select(REPORTS).order_by(REPORTS.c.device)
         return tuple(_report(row) for row in self._read(query))
 
+    def documents_after(self, number: int) -> dict[int, Stored]:
+        """Return the documents that came after one, by their numbers.
+
+        These only rise in PostgreSQL; SQLite uses that of a dropped row again.
+        """
+        query = sa.select(DOCUMENTS).where(DOCUMENTS.c.id > number)
+        rows = self._read(query.order_by(DOCUMENTS.c.id))
+        return {row["id"]: _stored(row) for row in rows}
+
+    def reports_but(self, known: Mapping[str, float]) -> tuple[ReportRow, ...]:
+        """Return the reports of another time than is known for their device.
+
+        Not those of a later one: the clocks of two leaders need not agree.
+        """
+        with self.engine.transaction("read") as connection:
+            times = connection.execute(sa.select(REPORTS.c.device, REPORTS.c.at)).all()
+        new = [device for device, at in times if known.get(device) != at]
+        parts = (new[n : n + ROWS_AT_ONCE] for n in range(0, len(new), ROWS_AT_ONCE))
+        asked = (sa.select(REPORTS).where(REPORTS.c.device.in_(e)) for e in parts)
+        return tuple(_report(row) for query in asked for row in self._read(query))
+
     def holdings(self) -> dict[Slot, Holding]:
         """Return who has each numbered slot, and had it last."""
         rows = self._read(sa.select(PLACEMENTS))

@@ -62,6 +62,19 @@ class Batch:
         return any(getattr(self, name) for name in self.__slots__)
 
 
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Seat:
+    """A hub's connection to a shared database; times are by the server's clock."""
+
+    process: int
+    address: str
+    """``address:port`` at which other hubs reach its API."""
+    since: float
+    heard_at: float
+    """When it last asked something or was answered; 0.0 if the server does not say."""
+    has_lock: bool
+
+
 def stored(accepted: Accepted, at: float) -> Stored:
     """Return an accepted document as the database keeps it."""
     return of(accepted.document, accepted.digest, accepted.envelope, at)

@@ -12,10 +12,19 @@ import msgspec
 from msgspec import Struct, field
 
 from edge import model
-from edge.documents import Assignment, Control, Deployment, Document, Plan, Report
+from edge.documents import (
+    Assignment,
+    Beacon,
+    Control,
+    Deployment,
+    Document,
+    Plan,
+    Report,
+)
 from edge.names import NodeName, Slot
 from edge.placement import Placement
 from edge.trust import Accepted, Known, Ledger, Refused, judge
+from edge.trust.versions import JUMP_MAX
 from hub.fleet import devices, neighbours
 from hub.fleet.devices import Heard, Presence, Signals, Standing
 from hub.fleet.envelopes import Shelf, basis
@@ -35,6 +44,10 @@ from hub.store.recovery import Recovery
 
 FLEET, ANCHOR = "fleet", "anchor"
 """Keys of the database's own values, set when an operator adopts the hub."""
+TERM, LEADS_SINCE = "term", "leads-since"
+"""The same, set by each hub that begins to lead."""
+TERM_MAX = JUMP_MAX
+"""A new device believes no higher one; sequence numbers go on rising."""
 BASES_MAX = 2_000
 """Plans whose basis is remembered beside the newest of each site; devices that hold an
 older one get everything."""
@@ -66,6 +79,8 @@ class State(Struct, kw_only=True):
 
     hub: str
     ledger: Ledger
+    term: int = 1
+    """In what the hub signs; a new leader's is above all that were signed before."""
     shelf: Shelf = field(default_factory=Shelf)
     heard: dict[str, Heard] = field(default_factory=dict)
     presence: dict[str, Presence] = field(default_factory=dict)
@@ -205,6 +220,8 @@ class State(Struct, kw_only=True):
 
     def _index(self, document: Document, digest: str, envelope: bytes) -> None:
         self.shelf.put(document, digest, envelope)
+        if isinstance(document, Assignment | Plan | Beacon):
+            self.term = max(self.term, min(document.term, TERM_MAX))
         if isinstance(document, Assignment):
             self.assignments[document.device] = document
         if isinstance(document, Control) and document.action == "abort":
@@ -242,7 +259,12 @@ def restore(hub: str, disk: Disk) -> State:
         anchor=disk.meta.get(ANCHOR, ""),
         counts_uses=True,
     )
-    state = State(hub=hub, ledger=ledger)
+    return catch_up(State(hub=hub, ledger=ledger), disk)
+
+
+def catch_up(state: State, disk: Disk) -> State:
+    """Return a memory with the documents and reports that came since it was made."""
+    state.term = max(state.term, int(disk.meta.get(TERM, 1)))
     for stored in disk.documents:
         _replay(state, stored)
     for row in disk.reports:
@@ -250,10 +272,11 @@ def restore(hub: str, disk: Disk) -> State:
     state.holdings = dict(disk.holdings)
     state.rollouts = {name: _rested(kept) for name, kept in disk.rollouts.items()}
     state.evidence = dict(disk.evidence)
+    state.issued = {}
     for issued in disk.certificates:
         state.issued.setdefault(issued.subject, []).append(issued)
     # A decision is written together with the documents it follows from.
-    state.placed = dict(ledger.deployments)
+    state.placed = dict(state.ledger.deployments)
     return state
 
 

@@ -41,6 +41,10 @@ class Archive:
         """Return everything the hub's memory is made from."""
         return await self._ask(lambda: read(self._store))
 
+    async def meta(self) -> dict[str, str]:
+        """Return the hub's own few values."""
+        return await self._ask(self._store.meta)
+
     async def events(
         self, after: int | None, limit: int, sought: Sought = ANY
     ) -> tuple[Event, ...]:

@@ -18,6 +18,7 @@ import msgspec
 
 from edge import envelope
 from edge.errors import RequestError, TrustError, Unreachable, WireError
+from edge.web import addresses
 from edge.web.patience import whole
 
 TIMEOUT = 10.0
@@ -98,10 +99,21 @@ class HubApi:
         body: bytes | None,
         headers: Mapping[str, str] | None = None,
     ) -> tuple[int, bytes]:
-        try:
-            raw = socket.create_connection((self._host, self._port), TIMEOUT)
+        def ask(address: str) -> tuple[int, bytes]:
+            raw = socket.create_connection((address, self._port), TIMEOUT)
             with raw, _cut_off(raw):
                 return self._exchange(raw, method, path, body, headers or {})
+
+        try:
+            *others, last = addresses.of(self._host, self._port)
+            for each in others:  # a frozen hub takes connections, and says nothing
+                try:
+                    return ask(each)
+                except ssl.SSLCertVerificationError:
+                    raise
+                except (OSError, http.client.HTTPException):
+                    continue
+            return ask(last)
         except ssl.SSLCertVerificationError as error:
             problem = f"cannot trust {self.url}: {error.verify_message}"
             raise TrustError("certificate-chain", problem) from error

@@ -13,11 +13,12 @@ from edge.documents import Document, Trust
 from edge.mqtt.events import Delivery, Message
 from edge.names import FleetName
 from edge.trust.ledger import fingerprint
+from hub import settings
 from hub.intake import adoption
 from hub.intake.writer import Answer, Desk
 from hub.keys import identity
 from hub.keys.identity import Identity
-from hub.store import records
+from hub.store import opening, records
 from hub.store.database import Store
 from hub.store.records import Batch, Stored
 from hub.store.thread import Archive
@@ -97,7 +98,7 @@ def _prepared(**meta: str) -> dict[str, tuple[bytes, int]]:
 @asynccontextmanager
 async def open_desk(folder: Path, clock: Clock | None = None) -> AsyncIterator[Desk]:
     """A desk over the database in a folder, read anew."""
-    async with Archive(Store(folder / "hub.db")) as archive:
+    async with Archive(opening.store(settings.load({}, {"state": folder}))) as archive:
         me = identity.load(folder)
         desk = Desk(me, archive, clock or Clock(), 90 * DAY)
         await desk.open()

@@ -11,7 +11,7 @@ from msgspec import Struct, field
 
 from edge.api.alerts import AlertRow
 from edge.api.broker import BrokerCheck
-from edge.api.hub import Event
+from edge.api.hub import Event, HubRow
 from edge.api.nodes import NodeRow, ReplicaRow
 from edge.ctl.failover.voting import Standing
 from edge.ctl.output import tables
@@ -37,6 +37,8 @@ class Picture(Struct, frozen=True, kw_only=True):
     key_ends_at: float | None
     """When root's trust in this machine's key ends, None when it has none."""
     certificate_ends_at: float | None = None
+    hubs: tuple[HubRow, ...] = ()
+    """Those that share a database."""
     hub_clock: float | None = None
     hub_asks_for: str = ""
     """What a restored hub waits for; it decides nothing meanwhile."""
@@ -93,6 +95,15 @@ def _certificate(picture: Picture) -> Iterator[Finding]:
         yield warning("certificate", f"the hub's holds for {left} more", advice)
     else:
         yield fine("certificate", f"the hub's holds for {left} more")
+
+
+def _hubs(picture: Picture) -> Iterator[Finding]:
+    for each in picture.hubs:
+        text = f"{each.told}, for {tables.age(each.since, picture.now)}"
+        if each.role == "silent":
+            yield warning("hubs", text, "there: systemctl restart edge-hub")
+        else:
+            yield fine("hubs", text if picture.hubs[1:] else f"{text}; none follows")
 
 
 def _recovery(picture: Picture) -> Iterator[Finding]:
@@ -329,6 +340,7 @@ def _voters(picture: Picture) -> Iterator[Finding]:
 
 _CHECKS: tuple[Callable[[Picture], Iterator[Finding]], ...] = (
     _key,
+    _hubs,
     _recovery,
     _clock,
     _certificate,

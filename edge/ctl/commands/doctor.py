@@ -88,6 +88,7 @@ def _look(opened: Fleet) -> Picture:
         operator=operator,
         key_ends_at=ends_at,
         certificate_ends_at=_certificate_end(opened),
+        hubs=hub.hubs(),
         hub_clock=hub.clock(),
         hub_asks_for=word.asks_for,
         are_hub_keys_kept=not word.box,

@@ -25,6 +25,8 @@ from edge.api.hub import (
     Error,
     Event,
     Events,
+    HubRow,
+    Hubs,
     HubWord,
     Packages,
     Result,
@@ -40,7 +42,7 @@ from edge.ctl.hub.paths import NODES, documents_path, replicas_path, trust_path
 from edge.ctl.hub.session import Session
 from edge.ctl.hub.web import Connection, Reply
 from edge.documents import Session as SessionDocument
-from edge.errors import ConfigError, RequestError, TrustError, WireError
+from edge.errors import ConfigError, RequestError, TrustError, Unreachable, WireError
 from edge.sealing import Signer
 
 OK, NOT_MODIFIED, UNAUTHORISED, NOT_FOUND = 200, 304, 401, 404
@@ -107,6 +109,11 @@ class Hub:
         """Return what the hub says of itself."""
         return _read(self._connection.get("/v1/hub"), HubWord)
 
+    def hubs(self) -> tuple[HubRow, ...]:
+        """Return who leads and who follows; an older hub is alone."""
+        reply = self._asked("/v1/hubs")
+        return () if reply.status == NOT_FOUND else _read(reply, Hubs).hubs
+
     def packages(self) -> tuple[str, ...]:
         """Return the packages of devices it hands out; an older hub has none."""
         reply = self._connection.get("/v1/packages")
@@ -140,7 +147,13 @@ class Hub:
         results: list[Result] = []
         for part in _parts(sealed):
             body = envelope.bundle(part)
-            reply = self._connection.post("/v1/documents", body, headers)
+            try:
+                reply = self._connection.post("/v1/documents", body, headers)
+            except Unreachable:
+                if headers or not self._connection.has_others:
+                    raise
+                # To the next leader; what the last one stored is "known" to it.
+                reply = self._connection.post("/v1/documents", body)
             results += _results(reply)
         return tuple(results)
 

@@ -13,16 +13,19 @@ import threading
 import time
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager
+from functools import partial
 from typing import Self
 from urllib.parse import urlsplit
 
 import msgspec
 
 from edge.errors import ConfigError, TrustError, Unreachable, WireError
-from edge.web import proxies
+from edge.web import addresses, proxies
 from edge.web.patience import TimedAnswer, whole
 
 CONNECT_WITHIN = 5.0  # seconds
+LEADER_WITHIN = 20.0
+"""Seconds for one of several hubs to answer: callers wait while none of them leads."""
 ANSWER_WITHIN = 30.0  # seconds; a long poll adds what it asks for, size adds more
 BODY_MAX = 128 * 1024 * 1024  # bytes; 10,000 replicas have about 4 million
 RESTS_FOR = 30.0
@@ -85,6 +88,8 @@ class Connection:
     ) -> None:
         """``judge`` sees the server's certificate before a byte of ours is sent."""
         self.at = at
+        self.has_others = False
+        """Whether its name has several addresses, as far as is known."""
         self._context = context
         self._judge = judge
         self._inner: http.client.HTTPConnection | None = None
@@ -151,10 +156,11 @@ class Connection:
         if (early := self._early.pop(path, None)) is not None:
             return early
         was_open = self._inner is not None
+        self.open()
         try:
             return self._ask("GET", path, None, headers or {}, wait)
         except Unreachable:
-            if not was_open:
+            if not was_open and not self.has_others:
                 raise
         return self._ask("GET", path, None, headers or {}, wait)
 
@@ -200,6 +206,7 @@ class Connection:
         if ahead.trouble is not None:
             raise ahead.trouble
         twin = ahead.connection
+        self.has_others = twin.has_others
         if time.monotonic() - twin._used_at > FRESH_FOR:  # noqa: SLF001 - ours
             twin.close()
             return
@@ -273,7 +280,12 @@ class Connection:
         )
         if proxy:
             secured.set_tunnel(host, port, dict(proxy.headers))
-        secured.connect()
+        found = () if proxy else addresses.of(host, port)
+        self.has_others = len(found) > 1
+        if self.has_others:
+            secured.sock = addresses.first(found, partial(self._secured, self._context))
+        else:
+            secured.connect()
         _notice_a_death(secured.sock)
         try:
             self._look_at(secured)
@@ -281,6 +293,12 @@ class Connection:
             secured.close()
             raise
         return secured
+
+    def _secured(self, context: ssl.SSLContext, address: str) -> socket.socket:
+        with socket.create_connection((address, self.at.port), CONNECT_WITHIN) as plain:
+            plain.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            plain.settimeout(LEADER_WITHIN)
+            return context.wrap_socket(plain, server_hostname=self.at.host)
 
     def _look_at(self, secured: http.client.HTTPSConnection) -> None:
         if self._judge is not None and isinstance(secured.sock, ssl.SSLSocket):

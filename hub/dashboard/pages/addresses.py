@@ -29,6 +29,7 @@ FRAME: Mapping[str, Any] = {
     "words": {**FACETS, **WORDS},
     "fleet": "",
     "version": "",
+    "hubs": (),
     "host": "",
     "here": "",
     "menu": (),
@@ -151,6 +152,7 @@ def _framed(
     around = {
         **FRAME,
         "fleet": picture.fleet,
+        "hubs": picture.backdrop.hubs,
         "version": picture.backdrop.version,
         "host": urlsplit(picture.backdrop.url).hostname or "",
         "clock": request.clock,

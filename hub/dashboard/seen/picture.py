@@ -10,7 +10,7 @@ from datetime import UTC, tzinfo
 from msgspec import Struct, field
 
 from edge.api.alerts import AlertRow
-from edge.api.hub import Event
+from edge.api.hub import Event, HubRow
 from edge.api.nodes import VoucherRow
 from hub.api import rollout_rows, rows
 from hub.dashboard.seen import deployments, jobs, losses, replicas
@@ -32,6 +32,8 @@ class Backdrop(Struct, frozen=True, kw_only=True):
     version: str = ""
     """Of the hub."""
     url: str = ""
+    hubs: tuple[HubRow, ...] = ()
+    """Who leads and who follows, where there are several."""
     zone: tzinfo = UTC
     """The hub's time zone."""
     events: tuple[Event, ...] = ()

@@ -20,7 +20,9 @@ from sqlalchemy.engine import Connection
 from sqlalchemy.exc import DBAPIError, SQLAlchemyError
 
 from edge.errors import StoreAway, StoreError
+from edge.mqtt import dial
 from hub.settings import without_password
+from hub.store.records import Seat
 
 LOCK = 0x74757474
 """The number of the leader's advisory lock: "tutt"."""
@@ -41,6 +43,18 @@ ITS_END = {
     "tcp_keepalives_count": 3,
     "tcp_user_timeout": SILENT_FOR,
 }
+CALLED = "edge-hub "
+SEATS = """
+SELECT pid, application_name, extract(epoch FROM backend_start)::float8,
+    coalesce(extract(epoch FROM state_change), 0)::float8,
+    pid IN (SELECT pid FROM pg_locks
+        WHERE locktype = 'advisory' AND objid::bigint = %s AND granted)
+FROM pg_stat_activity
+WHERE datname = current_database() AND usename = session_user
+    AND starts_with(application_name, %s)
+ORDER BY backend_start
+"""
+"""Who is there, by what the server knows anyway: a full disk does not hide it."""
 ADVICE = {
     "No space left": "make room on its disk",
     "read-only": "let it be written, or name its primary",
@@ -86,6 +100,34 @@ class Postgres:
     def lock(self) -> bool:
         """Take the leader's lock if it is free; return whether we have it."""
         return bool(self._ask("SELECT pg_try_advisory_lock(%s)", LOCK)[0][0])
+
+    @property
+    def own_address(self) -> str:
+        """Return this machine's address towards the server, "" on a Unix socket."""
+        return dial.own_address(self._line)
+
+    def sit_down(self, address: str) -> None:
+        """Let other hubs know where this one's API is."""
+        self._ask("SELECT set_config('application_name', %s, false)", CALLED + address)
+
+    def seats(self) -> tuple[Seat, ...]:
+        """Return the hubs that are connected; asking is our own sign of life."""
+        return tuple(
+            Seat(
+                process=process,
+                address=name.removeprefix(CALLED),
+                since=since,
+                heard_at=heard_at,
+                has_lock=has_lock,
+            )
+            for process, name, since, heard_at, has_lock in self._ask(
+                SEATS, LOCK, CALLED
+            )
+        )
+
+    def oust(self, seat: Seat) -> None:
+        """End another hub's connection, and its lock with it."""
+        self._ask("SELECT pg_terminate_backend(%s)", seat.process)
 
     @contextmanager
     def alone(self) -> Iterator[None]:

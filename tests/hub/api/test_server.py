@@ -19,6 +19,7 @@ from tests.support import desks
 PATIENCE = 60.0  # seconds for anything real to happen on a busy machine
 SILENT_FOR = 1.0  # seconds; a handshake has to fit in
 GET = b"GET /%s HTTP/1.1\r\nHost: hub\r\n\r\n"
+FOLLOWER = "127.0.0.77"
 ANSWER = b"HTTP/1.1 200 OK"
 
 Stream = tuple[asyncio.StreamReader, asyncio.StreamWriter]
@@ -29,12 +30,14 @@ class Hub:
 
     def __init__(self) -> None:
         self.port = 0
+        self.caller = ""
         self.asked = asyncio.Event()
         self.now = asyncio.Event()
         self.counters: Counter[str] = Counter()
         self._writers: list[asyncio.StreamWriter] = []
 
     async def application(self, scope: Any, _receive: Any, send: Any) -> None:
+        self.caller = scope["client"][0]
         if scope["path"] == "/later":
             self.asked.set()
             await self.now.wait()
@@ -70,7 +73,12 @@ async def serving(folder: Path, **crowd: Any) -> AsyncIterator[Hub]:
     hub.port = listening.getsockname()[1]
     limits = Crowd(**crowd)
     async with server.serving(
-        hub.application, listening, context, hub.counters, limits
+        hub.application,
+        listening,
+        context,
+        hub.counters,
+        limits,
+        is_hub=FOLLOWER.__eq__,
     ):
         yield hub
         await hub.close()
@@ -156,3 +164,20 @@ async def test_one_address_leaves_room_for_others(tmp_path: Path) -> None:
                 except OSError:
                     await asyncio.sleep(0.05)
         assert await answer(again) == ANSWER
+
+
+async def test_only_another_hub_may_say_whose_connection_it_is(tmp_path: Path) -> None:
+    """Anybody else would get a fresh rate limit with each line."""
+    line = b"PROXY TCP4 192.0.2.7 127.0.0.1 1 2\r\n"
+    async with serving(tmp_path) as hub, asyncio.timeout(PATIENCE):
+        reader, writer = await hub.connect(is_plain=True)
+        writer.write(line)
+        assert await reader.read(1) != b"+"
+        for said, caller in ((line, "192.0.2.7"), (b"", FOLLOWER)):
+            reader, writer = await hub.connect(FOLLOWER, is_plain=True)
+            writer.write(said)
+            assert not said or await reader.read(1) == b"+"
+            await writer.start_tls(tls.unverified_context())
+            writer.write(GET % b"")
+            assert (await reader.readline()).startswith(ANSWER)
+            assert hub.caller == caller

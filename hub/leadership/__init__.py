@@ -1,0 +1,1 @@
+"""Open this to change which of several hubs leads, and what the others do."""

@@ -1,0 +1,86 @@
+"""What a follower does with its callers: it hands their bytes on to whoever leads.
+
+While nobody leads they wait, and if this hub is the next, it hands them on to itself.
+A connection ends with the term of its leader, which may have no power to end it.
+"""
+
+import asyncio
+import socket
+from contextlib import closing, suppress
+
+from hub import settings
+from hub.api import passing, proxy
+from hub.api.passing import Line
+from hub.fleet import rates
+from hub.fleet.rates import Crowd, Shares
+from hub.leadership import seats
+from hub.leadership.pulse import Pulse
+
+WAIT_MAX = 30.0
+"""Seconds for which a caller waits for a leader."""
+TAKEN_WITHIN = 1.0
+"""Seconds until we look again who leads."""
+AGAIN_AFTER = 0.1
+CROWD = Crowd()
+
+
+class Handing:
+    """The callers of one follower; the leader knows it by the address ``own``."""
+
+    def __init__(self, pulse: Pulse, own: str) -> None:
+        self._pulse = pulse
+        self._own = own
+        self._shares = Shares(all_max=CROWD.open_max, each_max=CROWD.address_max)
+        self._open: set[asyncio.StreamWriter] = set()
+        self._leader = ""
+
+    async def watch(self) -> None:
+        """End the connections to a hub that leads no more, until cancelled."""
+        while True:
+            await self._pulse.beat()
+            found = seats.leader(self._pulse.seats)
+            before, self._leader = self._leader, found.address if found else ""
+            for each in tuple(self._open) if before != self._leader else ():
+                each.transport.abort()
+
+    async def hand_on(self, opened: socket.socket, address: str) -> None:
+        """Serve one caller to its end."""
+        with (
+            opened,
+            suppress(OSError),
+            self._shares.hold(rates.sender(address)) as held,
+        ):
+            if not held.grow(1):
+                return
+            said = proxy.line(opened.getpeername(), opened.getsockname())
+            async with asyncio.timeout(WAIT_MAX):
+                while (there := await self._offer(said)) is None:  # noqa: ASYNC110
+                    await asyncio.sleep(AGAIN_AFTER)
+            with closing(there[1]):
+                here = await asyncio.open_connection(sock=opened.dup())
+                opened.close()
+                await self._carry(here, there)
+
+    async def _carry(self, here: Line, there: Line) -> None:
+        ends = {here[1], there[1]}
+        self._open |= ends
+        try:
+            await passing.join(here, there)
+        finally:
+            self._open -= ends
+
+    async def _offer(self, said: bytes) -> Line | None:
+        """Return a connection that the leader took for a caller's, None for not now."""
+        if not self._leader:
+            return None
+        at, there = settings.place(self._leader, settings.API_PORT), None
+        with suppress(OSError):
+            async with asyncio.timeout(TAKEN_WITHIN):
+                own = (self._own, 0)
+                there = await asyncio.open_connection(at.host, at.port, local_addr=own)
+                there[1].write(said)
+                if await there[0].read(1) == proxy.TAKEN:
+                    return there
+        if there is not None:
+            there[1].close()
+        return None
