@@ -5,9 +5,10 @@ follows, so a lab whose record is damaged can still be found and removed by name
 
 - namespaces ``<lab>-lan`` (the switch) and ``<lab>-<machine>``; a lab's name holds no
   hyphen, so no lab's namespaces look like another's;
-- ``.1`` is the host and the registry, ``.2`` the hub, ``.3`` the broker, nodes from
-  ``.11``, guests (`edge.lab.network.guests`) from ``.231``; a machine's MAC is its
-  address behind a locally administered prefix, the same after every boot;
+- ``.1`` is the host and the registry, ``.2`` the hub, ``.3`` the broker, further
+  servers from ``.5``, nodes from ``.11``, guests (`edge.lab.network.guests`) from
+  ``.231``; a machine's MAC is its address behind a locally administered prefix, the
+  same after every boot;
 - a machine's *disk* is ``folder`` (survives power loss), its *memory* is ``run`` (a
   tmpfs, gone with the power). Sockets are in ``run``: their paths must stay short.
 
@@ -32,6 +33,7 @@ DEFAULT_SITE = "lab"
 DEFAULT_NODES = 3
 HUB = "hub"
 BROKER = "broker"
+DATABASE = "db"
 LAN = "lan"
 REGISTRY_PORT = 5000
 RUN = Path("/run/tutti")  # not configurable: a Unix socket's path ends at 108 bytes
@@ -41,6 +43,9 @@ HOST_OCTET = 1
 HUB_OCTET = 2
 BROKER_OCTET = 3
 SWITCH_OCTET = 4  # only while there are guests: their DHCP comes from it
+SERVERS = {"hub2": 5, "hub3": 6, DATABASE: 7, "broker2": 8}
+"""Machines that a lab has on request, with their octets."""
+MOST_HUBS = 3
 FIRST_NODE_OCTET = 11
 FIRST_GUEST_OCTET = 231
 LAST_OCTET = 254  # .255 is the broadcast address
@@ -87,7 +92,7 @@ class Machine:
     @property
     def has_podman(self) -> bool:
         """Whether the machine runs containers: nodes do, hub and broker do not."""
-        return self.name not in (HUB, BROKER)
+        return self.name not in (HUB, BROKER, *SERVERS)
 
     @property
     def namespace_path(self) -> Path:
@@ -143,6 +148,8 @@ class LabLayout:
     subnet: IPv4Network
     places: tuple[Place, ...]
     home: Path
+    servers: tuple[str, ...] = ()
+    """Which of `SERVERS` it has."""
 
     @property
     def folder(self) -> Path:
@@ -214,8 +221,18 @@ class LabLayout:
 
     @property
     def machines(self) -> tuple[Machine, ...]:
-        """All machines: hub, broker, nodes."""
-        return (self.hub, self.broker, *self.nodes)
+        """All machines: hub, broker, further servers, nodes."""
+        more = (self._machine(Place(name=e, site=""), SERVERS[e]) for e in self.servers)
+        return (self.hub, self.broker, *more, *self.nodes)
+
+    def all_of(self, kind: str) -> tuple[Machine, ...]:
+        """Return the hubs, the brokers, or the database if there is one."""
+        return tuple(each for each in self.machines if each.name.startswith(kind))
+
+    def host_of(self, kind: str) -> str:
+        """Return how hub or broker is reached: by a name where there are several."""
+        first, *others = self.all_of(kind)
+        return f"{kind}.{self.name}.tutti.test" if others else first.address
 
     def machine(self, name: str) -> Machine:
         """Return the machine called ``name``; raise `LabMissing` if there is none."""
@@ -246,12 +263,20 @@ def mac_of(address: IPv4Address) -> str:
     return ":".join(f"{byte:02x}" for byte in (0x02, 0x54, *address.packed))
 
 
-def plan(name: str, subnet: str, places: tuple[Place, ...], home: Path) -> LabLayout:
+def plan(
+    name: str,
+    subnet: str,
+    places: tuple[Place, ...],
+    home: Path,
+    servers: tuple[str, ...] = (),
+) -> LabLayout:
     """Return the layout of a lab, or raise `LabError` saying what is not possible."""
     check_name(name)
     if not places:
         raise LabError(f"cannot plan lab {name} without nodes: ask for at least one")
-    return LabLayout(name=name, subnet=_network(subnet), places=places, home=home)
+    return LabLayout(
+        name=name, subnet=_network(subnet), places=places, home=home, servers=servers
+    )
 
 
 def check_name(name: str) -> None:
@@ -302,6 +327,21 @@ def parse_places(count: int | None, sites: str | None) -> tuple[Place, ...]:
     return tuple(
         Place(name=f"n{number}", site=site)
         for number, site in enumerate(homes_of, start=1)
+    )
+
+
+def parse_servers(
+    hubs: int, database: str | None, broker: str | None
+) -> tuple[str, ...]:
+    """Return the machines that ``--hubs``, ``--database`` and ``--broker`` ask for."""
+    if not 1 <= hubs <= MOST_HUBS:
+        raise LabError(f"cannot make {hubs} hubs: a lab has 1 to {MOST_HUBS}")
+    if hubs > 1 and database == "sqlite":
+        raise LabError("cannot share SQLite among hubs: say --database postgresql")
+    return (
+        *(f"{HUB}{number}" for number in range(2, hubs + 1)),
+        *([DATABASE] if hubs > 1 or database == "postgresql" else ()),
+        *([f"{BROKER}2"] if broker == "cluster" else ()),
     )
 
 

@@ -22,13 +22,20 @@ NAMESPACES = Path("/run/netns")
 CLAIM_MAX = 4096
 
 
-class Record(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+class Record(
+    msgspec.Struct,
+    frozen=True,
+    kw_only=True,
+    forbid_unknown_fields=True,
+    omit_defaults=True,
+):
     """The record on disk; ``version`` rises when its meaning changes."""
 
     version: int
     name: str
     subnet: str
     nodes: tuple[tuple[str, str], ...]
+    servers: tuple[str, ...] = ()
 
 
 RECORD_VERSION = 1
@@ -41,6 +48,7 @@ def save(lab: LabLayout) -> None:
         name=lab.name,
         subnet=str(lab.subnet),
         nodes=tuple((place.name, place.site) for place in lab.places),
+        servers=lab.servers,
     )
     files.write(lab.record, msgspec.json.encode(record))
 
@@ -105,12 +113,14 @@ def recover(name: str, home: Path) -> LabLayout:
     except LabError:
         recorded = None
     known = {place.name: place for place in recorded.places} if recorded else {}
-    for found in sorted(_traces(name, home)):
+    traces = _traces(name, home) | set(recorded.servers if recorded else ())
+    servers = tuple(each for each in layout.SERVERS if each in traces)
+    for found in sorted(filter(layout.NODE_NAME.fullmatch, traces)):
         known.setdefault(found, Place(name=found, site=layout.DEFAULT_SITE))
     if not known:
         known["n1"] = Place(name="n1", site=layout.DEFAULT_SITE)
     subnet = str(recorded.subnet) if recorded else layout.DEFAULT_SUBNET
-    return layout.plan(name, subnet, tuple(known.values()), home)
+    return layout.plan(name, subnet, tuple(known.values()), home, servers)
 
 
 def claim(lab: LabLayout) -> None:
@@ -153,11 +163,13 @@ def _decode(content: bytes, name: str, home: Path) -> LabLayout:
     places = tuple(Place(name=node, site=site) for node, site in record.nodes)
     if not all(layout.NODE_NAME.fullmatch(place.name) for place in places):
         raise StoreError("a node's name is not n1, n2, …")
-    return layout.plan(name, record.subnet, places, home)
+    if not set(record.servers) <= layout.SERVERS.keys():
+        raise StoreError("it names a server that no lab has")
+    return layout.plan(name, record.subnet, places, home, record.servers)
 
 
 def _traces(name: str, home: Path) -> set[str]:
-    """Return the names of nodes that have a namespace or a folder."""
+    """Return the names of machines that have a namespace or a folder."""
     folders = (home / name / "machines", layout.RUN / name)
     found = {entry.name for folder in folders for entry in _entries(folder)}
     found |= {
@@ -165,7 +177,7 @@ def _traces(name: str, home: Path) -> set[str]:
         for entry in _entries(NAMESPACES)
         if entry.name.startswith(f"{name}-")
     }
-    return {machine for machine in found if layout.NODE_NAME.fullmatch(machine)}
+    return found
 
 
 def _entries(folder: Path) -> list[Path]:

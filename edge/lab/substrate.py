@@ -19,7 +19,7 @@ from edge import files
 from edge.errors import LabError
 from edge.lab import podman, power, processes, programs, sockets, state
 from edge.lab.layout import LabLayout, Machine
-from edge.lab.network import cables, filters
+from edge.lab.network import cables, filters, hosts
 from edge.lab.registry import server, web
 
 ENDS_WITHIN = 5.0  # what a daemon gets to end by itself before it is killed
@@ -166,6 +166,7 @@ class Substrate:
     def _up(self) -> None:
         state.save(self.lab)
         cables.lay(self.lab)
+        hosts.enter(self.lab)
         server.start(self.lab)
         for machine in self.lab.machines:
             if not _is_powered(self.lab, machine):
@@ -185,6 +186,7 @@ class Substrate:
             power.cut_off(self.lab, machine)
         server.stop(self.lab)
         cables.remove(self.lab)
+        hosts.remove(self.lab)
         # Nothing may be mounted when folders are emptied: it would be emptied too.
         power.unmount(self.lab.run, self.lab.folder)
         shutil.rmtree(self.lab.run, ignore_errors=True)

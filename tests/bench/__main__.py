@@ -26,6 +26,7 @@ BENCHES = {
     "plan": "edgectl plan for a thousand devices",
     "hub": "what a thousand devices cost their hub, and fifty walls",
     "scale": "up to 10,000 devices: enrolment, a change to all, lists, restarts",
+    "hubs": "the death of the leading hub: until the next deploy, and what is lost",
     "site": "250 devices of one site enrol, then the first deploy",
     "rollout": "a new version on three devices, under load, beside Swarm",
     "mesh": "what neighbours say to each other, and false deaths",

@@ -43,6 +43,17 @@ def lab() -> None:
 @click.option("--nodes", type=int, help="How many devices (default 3).")
 @click.option("--site", "sites", help="Devices by site, such as a:3,b:2.")
 @click.option("--subnet", help="A private /24 (one that is free).")
+@click.option("--hubs", type=int, help="How many hubs, of which one leads (default 1).")
+@click.option(
+    "--database",
+    type=click.Choice(("sqlite", "postgresql")),
+    help="What hubs keep the fleet in (sqlite, if there is one hub).",
+)
+@click.option(
+    "--broker",
+    type=click.Choice(("mosquitto", "cluster")),
+    help="The hub's own (default), or two machines with ejabberd.",
+)
 @click.option("--no-dashboard", is_flag=True, help="Serve no pages to a browser.")
 @shared
 def up(  # noqa: PLR0913 - what a lab may have
@@ -52,6 +63,9 @@ def up(  # noqa: PLR0913 - what a lab may have
     nodes: int | None,
     sites: str | None,
     subnet: str | None,
+    hubs: int | None,
+    database: str | None,
+    broker: str | None,
     no_dashboard: bool,
 ) -> None:
     """Bring up a lab; its context becomes the current one.
@@ -65,7 +79,10 @@ def up(  # noqa: PLR0913 - what a lab may have
         places = before.places
     if subnet is None:
         subnet = str(before.subnet) if before else _free_subnet()
-    wanted = layout.plan(name, subnet, places, _home())
+    servers = layout.parse_servers(1 if hubs is None else hubs, database, broker)
+    if before and not (hubs or database or broker):
+        servers = before.servers
+    wanted = layout.plan(name, subnet, places, _home(), servers)
     check_context(wanted)
     fleet = LabFleet(Substrate(wanted), _say)
     fleet.up(has_dashboard=not no_dashboard)

@@ -16,6 +16,7 @@ import time
 from collections.abc import Callable, Sequence
 from contextlib import redirect_stderr, redirect_stdout
 from pathlib import Path
+from urllib.parse import urlsplit
 
 import msgspec
 
@@ -26,20 +27,22 @@ from edge.ctl.home import contexts
 from edge.ctl.output.exits import Exit
 from edge.errors import ConfigError, LabError
 from edge.lab import podman, programs
+from edge.lab.engines import postgresql
 from edge.lab.faults import Faults
-from edge.lab.layout import BROKER, HUB, LabLayout, Machine
+from edge.lab.layout import BROKER, DATABASE, HUB, LabLayout, Machine
 from edge.lab.substrate import Substrate
 from node.device.device import CERTIFICATE
 
 HUB_PORT, BROKER_PORT = 8443, 8883
 READY_WITHIN = 90.0
 """Seconds for all devices to enrol; three take about four on two cores."""
-HUB_WITHIN = 30.0
-"""Seconds for the hub to listen; one on a busy machine."""
+LISTENS_WITHIN = 90.0
+"""Seconds for a server to listen; a hub takes one, a cluster of brokers ten."""
 LOOK_EVERY = 0.2
 EXECUTABLE = 0o755
 ROOT = Path(__file__).parents[3]
 HUB_PROGRAM, NODE_PROGRAM = "edge-hub", "edge-node"
+DATABASE_PROGRAM, BROKER_PROGRAM = "postgres", "ejabberd"
 VOUCHER_FOR = "24h"
 MIRRORED = ("docker.io", "ghcr.io")
 """Registries that the lab's own answers for first, each in a folder of its name."""
@@ -61,6 +64,11 @@ verb=$1
 shift
 export PYTHONPATH={root}
 exec {python} -Pm node.cli "$verb" --state {state} --run {run} "$@"
+"""
+HUB_SCRIPT = """#!/bin/sh
+# This machine's own edge-hub.
+export PYTHONPATH={root} EDGE_HUB_STATE={state}
+exec {python} -Pm hub.cli "$@"
 """
 
 Say = Callable[[str], None]
@@ -84,17 +92,21 @@ class LabFleet:
     @property
     def hub_url(self) -> str:
         """Return where the lab's hub answers."""
-        return f"https://{self.lab.hub.address}:{HUB_PORT}"
+        return f"https://{self.lab.host_of(HUB)}:{HUB_PORT}"
 
     def up(self, *, has_dashboard: bool = True) -> None:
         """Bring everything up that is not; raise `LabError` when it cannot be."""
         self._say(f"machines: {', '.join(each.name for each in self.lab.machines)}")
+        self._check_servers()
         self.substrate.up()
         self._write_scripts()
+        for each in self.lab.all_of(DATABASE):
+            self.start(each.name)
         if not (self.lab.hub.state / "hub.toml").exists():
             self._found()
         self.start(HUB)
         self._adopt()
+        self._start_others()
         if has_dashboard:
             lab_dashboard.start(self.lab)
         for node in self.lab.nodes:
@@ -114,24 +126,33 @@ class LabFleet:
     def start(self, name: str) -> None:
         """Start a machine's own program if it has power and none runs."""
         program = self.program_of(name)
-        if name == BROKER or self.substrate.pid_of(name, program) is not None:
+        if not program or self.substrate.pid_of(name, program) is not None:
             return
         words, environment = self.program(name)
         if program == NODE_PROGRAM:
             self._hand_join_file(self.lab.machine(name))
         self._say(f"{name}: {program} run")
         self.substrate.start(name, program, words, environment)
+        if name == DATABASE:
+            self._wait(name, postgresql.PORT)
 
     def program(self, name: str) -> tuple[tuple[str, ...], dict[str, str]]:
         """Return the command line of a machine's own program, and its environment."""
         machine = self.lab.machine(name)
-        words = self._hub_words() if name == HUB else self._node_words(machine)
+        if name == DATABASE:
+            return postgresql.command(machine.state, machine.address), {}
+        if self.program_of(name) == BROKER_PROGRAM:
+            return self._cluster_member(machine)
+        is_hub = name.startswith(HUB)
+        words = self._hub_words(machine) if is_hub else self._node_words(machine)
         return words, self._environment(machine)
 
     def program_of(self, name: str) -> str:
-        """Return what runs on a machine; the broker is the hub's child."""
+        """Return what runs on a machine; a single broker is the hub's child."""
         self.lab.machine(name)
-        return {HUB: HUB_PROGRAM, BROKER: ""}.get(name, NODE_PROGRAM)
+        broker = BROKER_PROGRAM if self._has_cluster else ""
+        servers = {HUB: HUB_PROGRAM, BROKER: broker, DATABASE: DATABASE_PROGRAM}
+        return servers.get(name.rstrip("0123456789"), NODE_PROGRAM)
 
     def freeze(self, name: str) -> None:
         """Stop a machine's own program where it is."""
@@ -210,17 +231,68 @@ class LabFleet:
         context = contexts.get(self.context)[1]
         changed = {"insecure_registries": (self.lab.registry,)}
         contexts.change(self.context, msgspec.structs.replace(context, **changed))
+        shared = [
+            f"--database={postgresql.url(each.state, each.address)}"
+            for each in self.lab.all_of(DATABASE)
+        ]
         self._hub(
             *("init", "--state", str(self.lab.hub.state), "--root", context.anchor),
             *("--url", self.hub_url, "--listen", self.lab.hub.address),
-            *("--broker", f"mqtts://{self.lab.broker.address}:{BROKER_PORT}"),
-            *("--mosquitto", str(self._broker_script)),
+            *("--broker", f"mqtts://{self.lab.host_of(BROKER)}:{BROKER_PORT}"),
+            *(() if self._has_cluster else ("--mosquitto", str(self._broker_script))),
+            *shared,
         )
+
+    @property
+    def _has_cluster(self) -> bool:
+        return len(self.lab.all_of(BROKER)) > 1
+
+    @property
+    def _rules(self) -> Path:
+        """Return what the hub wrote for the machines of a cluster."""
+        return self.lab.folder / "cluster"
+
+    def _check_servers(self) -> None:
+        """Name a program that is missing before anything is made."""
+        if DATABASE in self.lab.servers:
+            postgresql.program(DATABASE_PROGRAM)
+        if self._has_cluster:
+            from edge.lab.engines import ejabberd
+
+            ejabberd.check()
+
+    def _start_others(self) -> None:
+        """Set up further hubs and the cluster as an operator would, and start them."""
+        first = ("--state", str(self.lab.hub.state))
+        brokers = self.lab.all_of(BROKER) if self._has_cluster else ()
+        if brokers and not self._rules.exists():
+            self._hub("broker", str(self._rules), "--for", BROKER_PROGRAM, *first)
+        for each in brokers:
+            self.start(each.name)
+        for each in self.lab.all_of(HUB)[1:]:
+            if not (each.state / "hub.key").exists():
+                backup, own = str(each.run / "hub.backup"), str(each.state)
+                self._hub("backup", backup, *first)
+                self._hub("restore", backup, "--state", own, "--listen", each.address)
+            self.start(each.name)
+            self._wait(each.name, HUB_PORT)
+        for each in brokers:
+            self._wait(each.name, BROKER_PORT)
+
+    def _cluster_member(self, own: Machine) -> tuple[tuple[str, ...], dict[str, str]]:
+        from edge.lab.engines import ejabberd
+
+        peers = tuple(each.address for each in self.lab.all_of(BROKER))
+        member = ejabberd.ClusterMember(
+            folder=own.state, address=own.address, peers=peers
+        )
+        found = ejabberd.prepare(self._rules, member)
+        return found.argv, dict(found.environment)
 
     def _adopt(self) -> None:
         if contexts.get(self.context)[1].hub:
             return
-        self._wait_hub()
+        self._wait(HUB, HUB_PORT)
         self._say("edgectl hub adopt")
         from hub.keys import identity  # late, as it costs a command that needs it not
 
@@ -235,21 +307,22 @@ class LabFleet:
             token = self._edgectl(*words, "--uses", uses)
             files.write(self._token(site), token.encode())
 
-    def _wait_hub(self) -> None:
-        """Return when the hub listens; raise `LabError` when it does not."""
-        end = time.monotonic() + HUB_WITHIN
-        while self.substrate.pid_of(HUB, HUB_PROGRAM) and time.monotonic() < end:
+    def _wait(self, name: str, port: int) -> None:
+        """Return when a server listens; raise `LabError` when it does not."""
+        end, program = time.monotonic() + LISTENS_WITHIN, self.program_of(name)
+        address = self.lab.machine(name).address
+        while self.substrate.pid_of(name, program) and time.monotonic() < end:
             try:
-                socket.create_connection((self.lab.hub.address, HUB_PORT), 1).close()
+                socket.create_connection((address, port), 1).close()
             except OSError:
                 time.sleep(LOOK_EVERY)
             else:
                 return
-        log = self.substrate.log_of(HUB, HUB_PROGRAM)
-        raise LabError(f"cannot start the hub of lab {self.lab.name}: see {log}")
+        log = self.substrate.log_of(name, program)
+        raise LabError(f"cannot start the {name} of lab {self.lab.name}: see {log}")
 
-    def _hub_words(self) -> tuple[str, ...]:
-        state = str(self.lab.hub.state)
+    def _hub_words(self, machine: Machine) -> tuple[str, ...]:
+        state = str(machine.state)
         return (sys.executable, "-Pm", "hub.cli", "run", "--state", state)
 
     def _node_words(self, machine: Machine) -> tuple[str, ...]:
@@ -277,6 +350,11 @@ class LabFleet:
     def _write_scripts(self) -> None:
         broker = BROKER_SCRIPT.format(namespace=self.lab.broker.namespace_path)
         files.write(self._broker_script, broker.encode(), mode=EXECUTABLE)
+        for hub in self.lab.all_of(HUB):
+            script = HUB_SCRIPT.format(
+                root=ROOT, python=sys.executable, state=hub.state
+            )
+            self._write(hub, HUB_PROGRAM, script)
         for node in self.lab.nodes:
             command = " ".join(podman.command(node))
             script = PODMAN_SCRIPT.format(command=command)
@@ -296,6 +374,8 @@ class LabFleet:
             "PATH": programs.PATH,
             "PYTHONPATH": str(ROOT),
             "PYTHONUNBUFFERED": "1",
+            # Sites meet at the hub that leads, and not at any address of the name.
+            **({"EDGE_HUB_RELAY": machine.address} if self.lab.servers else {}),
             "EDGE_NODE_HOOKS": str(podman.hooks(machine)),
         }
 
@@ -341,6 +421,7 @@ def check_context(lab: LabLayout) -> None:
         context
         and context.hub
         and str(lab.subnet).rpartition(".")[0] not in context.hub
+        and urlsplit(context.hub).hostname != lab.host_of(HUB)
     ):
         problem = f"cannot bring up lab {lab.name}: a context of that name is yours"
         raise ConfigError(f"{problem}; use --name")

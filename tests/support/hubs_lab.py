@@ -1,0 +1,81 @@
+"""A lab with two hubs, PostgreSQL and a cluster of brokers."""
+
+import itertools
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from edge.lab import state
+from edge.lab.engines import postgresql
+from edge.lab.substrate import Substrate
+from tests.support import labs, postgres
+from tests.support.labs import Lab, wait
+
+WORDS = ("--hubs", "2", "--database", "postgresql", "--broker", "cluster")
+HUBS, NODES = ("hub", "hub2"), ("n1", "n2")
+WEB = """
+name = "{name}"
+
+[workload.web]
+image = "REGISTRY/web:1"
+every = "*"
+env = {{ NUMBER = "{number}" }}
+"""
+WHO = """SELECT client_addr,
+    pid IN (SELECT pid FROM pg_locks WHERE locktype = 'advisory')
+    FROM pg_stat_activity WHERE application_name LIKE 'edge-hub %'"""
+
+
+@dataclass
+class HubsLab:
+    """The lab, and what is asked of it again and again."""
+
+    lab: Lab
+    machines: Substrate
+    numbers: Iterator[int] = field(default_factory=itertools.count)
+
+    @property
+    def database(self) -> str:
+        """Where an administrator finds it."""
+        machine = self.machines.lab.machine("db")
+        return postgresql.url(machine.state, machine.address)
+
+    def manifest(self, name: str = "web", more: str = "") -> str:
+        """Write a version that has other containers than the last one."""
+        text = WEB.format(name=name, number=next(self.numbers))
+        return self.lab.manifest(name, text + more)
+
+    def deploy(self, name: str = "web") -> None:
+        """Deploy one, to its end."""
+        self.lab.edgectl("deploy", self.manifest(name))
+
+    def pid(self, hub: str) -> int | None:
+        """The process of a hub, if it has one."""
+        return self.machines.pid_of(hub, "edge-hub")
+
+    def both(self) -> list[str]:
+        """Start hubs that ended, as systemd would; return leader and follower."""
+        names = {each.address: each.name for each in self.machines.lab.machines}
+
+        def seated() -> list[str]:
+            for each in HUBS:
+                if not self.pid(each):
+                    self.lab.lab("start", each)
+            rows = sorted(postgres.ask(self.database, WHO), key=lambda row: not row[1])
+            is_whole = [has_lock for _, has_lock in rows] == [True, False]
+            return [names[str(address)] for address, _ in rows] if is_whole else []
+
+        wait(lambda: postgres.answers(self.database), "the database")
+        return wait(seated, "a leader and a follower", every=0.3)
+
+    def containers(self, name: str) -> list[list[str]]:
+        """Those of a deployment, on each device."""
+        return [self.lab.containers(each, name) for each in NODES]
+
+
+@contextmanager
+def hubs_lab(folder: Path) -> Iterator[HubsLab]:
+    """Bring it up with two devices, and remove it."""
+    with labs.lab(folder, "--nodes", str(len(NODES)), *WORDS) as lab:
+        yield HubsLab(lab, Substrate(state.load(lab.name, lab.state.parent)))
