@@ -1,8 +1,4 @@
-"""``edge-hub``: make a hub, run it, ask what it is.
-
-Data goes to stdout, everything else to stderr. Exit codes: 0 ok, 1 failure, 2 usage,
-3 there is no hub in the folder.
-"""
+"""What each command of ``edge-hub`` does; `hub.usage` has how they are typed."""
 
 import argparse
 import asyncio
@@ -14,24 +10,14 @@ import sys
 import time
 from collections.abc import Sequence
 from contextlib import closing
-from pathlib import Path
 from typing import Any
 
-from edge import __version__
 from edge.errors import ConfigError, EdgeError
 from hub import settings
 from hub.settings import FILE, Settings
+from hub.usage import FLAGS, parser
 
 FAILURE, NOT_FOUND = 1, 3
-FLAGS = {
-    "state": "folder of keys and database (default /var/lib/tutti-hub)",
-    "url": "https://host:port as devices and operators reach the hub; best a name",
-    "listen": "address, address:port or :port of the API (default :8443)",
-    "broker": "mqtts://host:port as devices reach the broker (default: its own)",
-    "broker_listen": "address, address:port or :port of its own broker",
-    "database": "postgresql://USER@HOST/NAME (default: SQLite in its folder)",
-    "mosquitto": "program to start as its own broker (default mosquitto)",
-}
 CODE_BYTES = 15  # 120 bits: nobody guesses it
 ROOT = re.compile(r"(?:sha256:)?([0-9a-f]{64})")
 PRIVATE = 0o077  # nobody else reads what is made from here on
@@ -44,7 +30,7 @@ def main(arguments: Sequence[str] | None = None) -> None:
     try:
         _heed(settings.READER.strays(os.environ), options)
         flags = {name: getattr(options, name, None) for name in FLAGS}
-        code = options.command(options, settings.load(os.environ, flags))
+        code = COMMANDS[options.verb](options, settings.load(os.environ, flags))
     except* EdgeError as errors:
         for error in _flat(errors):
             print(f"edge-hub: {error}", file=sys.stderr)
@@ -59,101 +45,10 @@ def _heed(strays: Sequence[str], options: argparse.Namespace) -> None:
 
     A hub must not stay down after an upgrade for what it once ignored.
     """
-    if strays and options.command is not _run:
+    if strays and options.verb != "run":
         raise ConfigError("; ".join(strays))
     for each in strays:
         print(f"edge-hub: {each}; going on without it", file=sys.stderr)
-
-
-def parser() -> argparse.ArgumentParser:
-    """Return what reads the command line of `edge-hub`."""
-    made = argparse.ArgumentParser(
-        prog="edge-hub",
-        description=__doc__,
-        formatter_class=argparse.RawDescriptionHelpFormatter,
-    )
-    made.add_argument("--version", action="version", version=__version__)
-    commands = made.add_subparsers(required=True, metavar="COMMAND")
-    init = commands.add_parser("init", help="make the keys and database of a new hub")
-    init.add_argument(
-        "--root",
-        metavar="FINGERPRINT",
-        help="only the fleet with this root may adopt the hub; no code is needed then",
-    )
-    init.set_defaults(command=_init)
-    run = commands.add_parser("run", help="serve until SIGTERM")
-    run.set_defaults(command=_run)
-    status = commands.add_parser("status", help="what this hub is, and who adopted it")
-    status.set_defaults(command=_status)
-    broker = _add_broker(commands)
-    trial = commands.add_parser(
-        "test-alert", help="send a trial to everybody whom alerts.toml names"
-    )
-    trial.set_defaults(command=_test_alert)
-    backup = commands.add_parser("backup", help="write the whole hub to one file")
-    backup.add_argument("file", type=Path, help="as secret as the hub's keys")
-    backup.set_defaults(command=_backup)
-    restore = commands.add_parser("restore", help="make a hub again from a backup")
-    restore.add_argument("file", type=Path, help="what `edge-hub backup` wrote")
-    restore.set_defaults(command=_restore)
-    certificate = commands.add_parser(
-        "certificate", help="take the certificate that browsers are shown"
-    )
-    certificate.add_argument("chain", type=Path, help="it, and those above it, PEM")
-    certificate.add_argument("key", type=Path, help="its private key, PEM")
-    certificate.set_defaults(command=_certificate)
-    passing = commands.add_parser(
-        "pass-on", help="hand devices on to this hub's new machine, until SIGTERM"
-    )
-    passing.add_argument("address", help="of the new machine, without a port")
-    passing.set_defaults(command=_pass_on)
-    install, uninstall = _add_install(commands)
-    asked = (init, run, status, broker, trial, backup, restore, certificate, passing)
-    serving = (*asked, _add_move(commands), install)
-    for command in serving:
-        for name, text in FLAGS.items():
-            command.add_argument(f"--{name.replace('_', '-')}", help=text)
-    for command in (*serving, uninstall):
-        command.add_argument("-o", choices=("table", "json"), default="table", dest="o")
-    return made
-
-
-def _add_broker(commands: Any) -> Any:  # noqa: ANN401
-    broker = commands.add_parser(
-        "broker", help="write what a broker of your own needs to serve the fleet"
-    )
-    broker.add_argument("folder", type=Path, help="where to write it")
-    told = "names or addresses it is reached by (default: that of --broker)"
-    # With "*", argparse takes no host that stands behind a flag.
-    broker.add_argument("host", nargs="+", help=told).required = False
-    products = ("mosquitto", "emqx", "vernemq", "hivemq", "ejabberd")
-    told = "write settings and rules for this product"
-    broker.add_argument("--for", dest="kind", choices=products, default="", help=told)
-    broker.set_defaults(command=_broker)
-    return broker
-
-
-def _add_move(commands: Any) -> Any:  # noqa: ANN401 - argparse keeps its type to itself
-    move = commands.add_parser(
-        "move-database", help="take the fleet to another database, with hubs stopped"
-    )
-    move.add_argument("target", help="postgresql://USER@HOST/NAME, or sqlite")
-    move.set_defaults(command=_move_database)
-    return move
-
-
-def _add_install(commands: Any) -> tuple[argparse.ArgumentParser, ...]:  # noqa: ANN401
-    install = commands.add_parser("install", help="set this machine up as the hub")
-    install.set_defaults(command=_install)
-    uninstall = commands.add_parser("uninstall", help="take back what install did")
-    uninstall.add_argument(
-        "--purge", action="store_true", help="remove the hub's keys and data as well"
-    )
-    uninstall.set_defaults(command=_uninstall)
-    for each in (install, uninstall):
-        each.add_argument("--dry-run", action="store_true", help="only say what to do")
-        each.add_argument("--yes", action="store_true", help="do not ask")
-    return install, uninstall
 
 
 def _init(options: argparse.Namespace, chosen: Settings) -> int:
@@ -481,6 +376,21 @@ def _flat(errors: BaseExceptionGroup[EdgeError]) -> list[EdgeError]:
             found.append(each)
     return found
 
+
+COMMANDS = {
+    "init": _init,
+    "run": _run,
+    "status": _status,
+    "test-alert": _test_alert,
+    "backup": _backup,
+    "restore": _restore,
+    "certificate": _certificate,
+    "pass-on": _pass_on,
+    "broker": _broker,
+    "move-database": _move_database,
+    "install": _install,
+    "uninstall": _uninstall,
+}
 
 if __name__ == "__main__":
     main()
