@@ -29,7 +29,8 @@ from edge.names import FleetName
 from edge.trust import hubkeys
 from edge.trust.judge import AHEAD_MAX
 from hub.alerts import loop as alerts
-from hub.api import packages, passing, server
+from hub.api import packages, server
+from hub.api.connections import passing
 from hub.api.routes import Api, Word
 from hub.broker import child
 from hub.broker.link import Link
@@ -37,7 +38,7 @@ from hub.dashboard.front import Front
 from hub.intake import adoption
 from hub.intake.writer import Desk
 from hub.keys import identity
-from hub.leadership.office import Candidate, Office
+from hub.leadership.candidate import Candidate, Mandate
 from hub.placement.doors import Meeting
 from hub.relay import loop as relay
 from hub.settings import EVERYWHERE, Settings, command
@@ -91,10 +92,12 @@ async def run(settings: Settings) -> None:
             say("starts anew with the keys of the hub that the fleet had lost")
 
 
-async def _live(settings: Settings, stop: asyncio.Event, office: Office | None) -> bool:
+async def _live(
+    settings: Settings, stop: asyncio.Event, mandate: Mandate | None
+) -> bool:
     """Run the hub until it has to end; return whether it is another one by then."""
     # First the database: if a newer release left it, nothing may be written.
-    store = office.store if office else opening.store(settings)
+    store = mandate.store if mandate else opening.store(settings)
     async with Archive(store) as archive:
         take_keys(store, settings.state)
         me = identity.load(settings.state)
@@ -104,8 +107,8 @@ async def _live(settings: Settings, stop: asyncio.Event, office: Office | None) 
         me = identity.with_server(me, settings.names(own), time.time())
         life = settings.certificate_days * DAY
         desk = Desk(me, archive, time.time, life)
-        is_known = office and office.state.hub == me.key.public
-        await desk.open(office.state if office and is_known else None)
+        is_known = mandate and mandate.state.hub == me.key.public
+        await desk.open(mandate.state if mandate and is_known else None)
         at = settings.relay_at
         desk.state.relay = Meeting(host=at.host, port=at.port) if at else None
         check_clock(desk.state, time.time())
@@ -113,7 +116,7 @@ async def _live(settings: Settings, stop: asyncio.Event, office: Office | None) 
         # What is here now stays: looking for garbage among it holds up every answer.
         gc.freeze()
         gc.set_threshold(GARBAGE_AFTER)
-        await _serve(settings, desk, stop, office)
+        await _serve(settings, desk, stop, mandate)
         await desk.flush()
         return desk.replaced.is_set()
 
@@ -166,7 +169,7 @@ def check_clock(state: State, now: float) -> None:
 
 
 async def _serve(
-    settings: Settings, desk: Desk, stop: asyncio.Event, office: Office | None
+    settings: Settings, desk: Desk, stop: asyncio.Event, mandate: Mandate | None
 ) -> None:
     said = Word(
         url=settings.url,
@@ -179,8 +182,8 @@ async def _serve(
     front = Front(desk, api, said)
     context = identity.server_context(desk.identity)
     at, counters = settings.api, desk.backlog.counters
-    listening = office.listening if office else server.bind(at.host, at.port)
-    is_hub = office.is_hub if office else None
+    listening = mandate.listening if mandate else server.bind(at.host, at.port)
+    is_hub = mandate.is_hub if mandate else None
     async with server.serving(api.app, listening, context, counters, is_hub=is_hub):
         say(f"serving {settings.url} from {settings.state}")
         if not desk.state.is_adopted:
@@ -188,7 +191,7 @@ async def _serve(
             shown += f":{desk.code}" if desk.code else ""
             say(f"adopt it: edgectl hub adopt {settings.url} --fingerprint {shown}")
         link = Link(desk=desk, settings=settings, rng=SystemRandom(), say=say)
-        link.check = office.pulse.confirm if office else None
+        link.check = mandate.pulse.confirm if mandate else None
         async with asyncio.TaskGroup() as group:
             tasks = [
                 group.create_task(each)
@@ -202,7 +205,7 @@ async def _serve(
                     link.run(),
                     front.receive(settings, say),
                     relay.run(desk, say),
-                    *([office.tell(desk)] if office else ()),
+                    *([mandate.tell(desk)] if mandate else ()),
                 )
             ]
             await _either(stop, desk.replaced)

@@ -12,6 +12,7 @@ import hub.cli
 import node.cli
 from edge import manifest, networkfile
 from edge.ctl import main
+from hub import settings
 from hub.alerts.telling import ways
 
 ROOT = Path(__file__).parent.parent
@@ -56,6 +57,9 @@ def test_an_example_in_toml_is_read_by_what_it_is_for(place: str, text: str) -> 
     """Whoever copies it begins with something that works."""
     if "[ethernet]" in text:
         assert networkfile.parse(text)
+        return
+    if text.startswith("# hub.toml"):
+        assert settings.load({}, {}, text.encode()) != settings.Settings()
         return
     if "[webhook." in text:
         assert ways.parse(text.encode(), place)

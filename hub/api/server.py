@@ -8,7 +8,7 @@ says that it is TCP, which those of `socket.create_server` do not.
 uvicorn has no deadline for a request that does not arrive and counts whoever is
 connected, so that a few thousand silent connections would keep everybody out. Here each
 has to say something in time, and one address cannot have all of them
-(`hub.api.entrance`).
+(`hub.api.connections.entrance`).
 """
 
 import asyncio
@@ -25,7 +25,7 @@ import uvicorn
 from uvicorn.protocols.http.h11_impl import H11Protocol
 
 from edge.errors import ConfigError
-from hub.api.entrance import Entrance, IsHub
+from hub.api.connections.entrance import Entrance, IsHub
 from hub.api.requests import BODY_WITHIN
 from hub.fleet.rates import Crowd
 

@@ -143,7 +143,7 @@ def with_server(identity: Identity, hosts: Sequence[str], now: float) -> Identit
 
     Issued anew, for the same key, when one is missing or its last third has begun:
     what an operator compared stays what it was for as long as it can. The hosts before
-    stay in it: after a move, devices may come by an old address (`hub.api.passing`).
+    stay in it: after a move, devices may come by an old address (`edge-hub pass-on`).
     """
     path = identity.folder / HOSTS
     named = (files.read(path, at_most=FILE_MAX) or b"").decode().split()

@@ -9,8 +9,8 @@ import socket
 from contextlib import closing, suppress
 
 from hub import settings
-from hub.api import passing, proxy
-from hub.api.passing import Line
+from hub.api.connections import passing, proxy
+from hub.api.connections.passing import Line
 from hub.fleet import rates
 from hub.fleet.rates import Crowd, Shares
 from hub.leadership import seats

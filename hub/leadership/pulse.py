@@ -59,7 +59,7 @@ class Pulse:
             asking.cancel()
 
     def _ask(self, loop: asyncio.AbstractEventLoop, ends: threading.Event) -> None:
-        watch = seats.Watch()
+        watch = seats.Vigil()
         while not ends.is_set():
             found = self._server.seats()
             leader, now = seats.leader(found), time.monotonic()

@@ -24,7 +24,7 @@ def leader(seats: Sequence[Seat]) -> Seat | None:
     return next((each for each in seats if each.has_lock), None)
 
 
-class Watch(Struct):
+class Vigil(Struct):
     """A follower's eye on the leader; ``now`` is by a clock that nobody sets."""
 
     _seen: Seat | None = None

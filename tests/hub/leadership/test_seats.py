@@ -9,7 +9,7 @@ B = Seat(process=2, address="b:1", since=20.0, heard_at=101.0, has_lock=False)
 
 def frozen_at(looks: dict[int, Seat | None]) -> int | None:
     """When a follower that sees this ends the leader's connection."""
-    watch = seats.Watch()
+    watch = seats.Vigil()
     return next(
         (now for now, seat in looks.items() if watch.is_frozen(seat, now)), None
     )

@@ -17,7 +17,8 @@ from ipaddress import ip_address
 from edge.errors import StoreAway
 from edge.trust import hubkeys
 from hub import settings
-from hub.api import entrance, proxy, server
+from hub.api import server
+from hub.api.connections import entrance, proxy
 from hub.intake import adoption
 from hub.intake.writer import Desk
 from hub.keys import identity
@@ -40,7 +41,7 @@ Say = Callable[[str], None]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Office:
+class Mandate:
     """What a hub has when it begins to lead."""
 
     store: Store
@@ -63,7 +64,7 @@ class Office:
             await self.pulse.beat()
 
 
-Lead = Callable[[Office], Awaitable[bool]]
+Lead = Callable[[Mandate], Awaitable[bool]]
 
 
 @dataclass(slots=True, kw_only=True)
@@ -114,7 +115,7 @@ class Candidate:
                     receiving.cancel()
                     await asyncio.wait({receiving})
                     return await self.lead(
-                        Office(
+                        Mandate(
                             store=store, state=state, listening=listening, pulse=pulse
                         )
                     )

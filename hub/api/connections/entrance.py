@@ -14,7 +14,7 @@ from collections.abc import Callable, Coroutine
 from functools import partial
 
 from edge.mqtt import dial
-from hub.api import proxy
+from hub.api.connections import proxy
 from hub.fleet import rates
 from hub.fleet.rates import Crowd, Shares
 

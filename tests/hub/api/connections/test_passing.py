@@ -6,7 +6,7 @@ import socket
 import pytest
 
 from edge.errors import ConfigError
-from hub.api import passing
+from hub.api.connections import passing
 from hub.settings import Place
 
 HERE, THERE = "127.0.0.1", "127.0.0.2"

@@ -1,6 +1,6 @@
 import pytest
 
-from hub.api import proxy
+from hub.api.connections import proxy
 
 LONGEST = ":".join(["ffff"] * 8)
 
