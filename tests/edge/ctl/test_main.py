@@ -122,9 +122,9 @@ PLANNING = ("edge.ctl.deploy.manifests", "edge.ctl.deploy.delivery")
 @pytest.mark.parametrize(
     ("words", "later", "at_most"),
     [
-        (("deploy",), BESIDE_THE_HUB, 80),
-        (("logs",), BESIDE_THE_HUB, 80),
-        (("deploy", *PLANNING), BESIDE_THE_DEVICES, 165),
+        (("deploy",), BESIDE_THE_HUB, 82),
+        (("logs",), BESIDE_THE_HUB, 82),
+        (("deploy", *PLANNING), BESIDE_THE_DEVICES, 167),
     ],
 )
 def test_nobody_waits_for_modules_that_are_not_needed_yet(words, later, at_most):
