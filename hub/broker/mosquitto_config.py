@@ -109,9 +109,10 @@ class Limits(Struct, frozen=True, kw_only=True):
     """Twice the largest bundle a hub publishes (`edge.envelope.BUNDLE_MAX`)."""
     keepalive_max: int = 3600
     """Seconds: the longest silence of a connection before the broker closes it."""
-    queued_max: int = 20_000
-    """Messages waiting for one client: two of every device for a hub that is busy."""
-    queued_bytes_max: int = 64 * MIB
+    queued_max: int = 72_000
+    """Messages waiting for one client: six of every device. After a restart the hub
+    is sent a kept report and status of each, its last will, and what it says anew."""
+    queued_bytes_max: int = 128 * MIB
     memory_max: int = 512 * MIB
     """Bytes of messages in all; beyond, whoever sends is disconnected."""
     save_every: int = 300

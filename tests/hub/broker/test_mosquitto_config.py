@@ -51,8 +51,8 @@ def granted(access: str, topic: str, name: str = "n1") -> bool:
         "tls_version tlsv1.3",
         "max_packet_size 2097152",
         "max_keepalive 3600",
-        "max_queued_messages 20000",
-        "max_queued_bytes 67108864",
+        "max_queued_messages 72000",
+        "max_queued_bytes 134217728",
         "memory_limit 536870912",
         "max_connections 12000",
         "persistent_client_expiration 1d",
@@ -182,3 +182,10 @@ def test_a_dashboard_is_a_user_of_its_own():
         "topic read edge/v1/shop/nodes/+/telemetry/#\n"
         "topic read edge/v1/shop/alerts/+\n"
     ) in found
+
+
+def test_the_hubs_queue_has_room_for_a_whole_fleet_that_comes_back() -> None:
+    """Else what was kept fills it, and the first who return count as offline."""
+    limits = mosquitto_config.Limits()
+    kept, will, anew = 2, 1, 3
+    assert limits.queued_max >= (kept + will + anew) * limits.connections_max
