@@ -260,8 +260,15 @@ class Connection:
         return not self.ended.done()
 
     def _on_readable(self) -> None:
-        for _ in range(READS_AT_ONCE):
-            if not self._perform(self._client.loop_read) or not self._socket.pending():
+        # Who has room for it reads on while there is more: a hub that takes reports one
+        # by one wakes all its loops for each.
+        has_room = self._settings.queue_max > 2 * READS_AT_ONCE
+        for left in reversed(range(READS_AT_ONCE)):
+            moved = self._socket.moved
+            if not self._perform(self._client.loop_read):
+                return
+            goes_on = has_room and left and moved != self._socket.moved
+            if not (goes_on or self._socket.pending()):
                 return
         # TLS holds more that the descriptor will not announce again.
         self._loop.call_soon(self._on_readable)
