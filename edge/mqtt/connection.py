@@ -125,6 +125,7 @@ class Connection:
         self.own_address = dial.own_address(opened)
         self._settings = settings
         self._receive = receive
+        self._messages = 0
         self._greeted: asyncio.Future[bool | None] = self._loop.create_future()
         self._answers: dict[int, asyncio.Future[int | None]] = {}
         self._slots = asyncio.Semaphore(settings.in_flight)
@@ -261,13 +262,15 @@ class Connection:
 
     def _on_readable(self) -> None:
         # Who has room for it reads on while there is more: a hub that takes reports one
-        # by one wakes all its loops for each.
+        # by one wakes all its loops for each. Messages are counted, not reads: in one
+        # read paho takes as many packets as there are publishes without an answer.
         has_room = self._settings.queue_max > 2 * READS_AT_ONCE
+        enough = self._messages + (READS_AT_ONCE if has_room else 0)
         for left in reversed(range(READS_AT_ONCE)):
             moved = self._socket.moved
             if not self._perform(self._client.loop_read):
                 return
-            goes_on = has_room and left and moved != self._socket.moved
+            goes_on = left and self._messages < enough and moved != self._socket.moved
             if not (goes_on or self._socket.pending()):
                 return
         # TLS holds more that the descriptor will not announce again.
@@ -325,6 +328,7 @@ class Connection:
     def _on_message(
         self, _: mqtt.Client, __: object, message: mqtt.MQTTMessage
     ) -> None:
+        self._messages += 1
         payload, retain = bytes(message.payload), bool(message.retain)
         received = Received(
             message=Message(topic=message.topic, payload=payload, retain=retain),

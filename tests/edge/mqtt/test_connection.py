@@ -57,7 +57,7 @@ async def line() -> AsyncIterator[Line]:
     opened.theirs.close()
 
 
-def joined(chosen: Settings) -> Line:
+def joined(chosen: Settings, room: int = 10) -> Line:
     """A connection whose broker is this test."""
     ours, theirs = socket.socketpair()
     ours.settimeout(0)
@@ -66,7 +66,7 @@ def joined(chosen: Settings) -> Line:
 
     def keep(_: Connection, one: Received) -> bool:
         received.append(one)
-        return len(received) < 10
+        return len(received) < room
 
     return Line(Connection(chosen, ours, keep), theirs, received)
 
@@ -364,3 +364,20 @@ PACKETS = st.builds(
 def test_no_bytes_of_a_broker_do_more_than_end_the_connection(script):
     """Whatever comes, callers get an answer and nothing escapes."""
     assert asyncio.run(met(script)) == []
+
+
+async def test_a_flood_is_read_in_small_parts_while_publishes_are_open():
+    """Hundreds at once leave so many acknowledgements waiting that it gives up."""
+    line = joined(replace(SETTINGS, queue_max=128, answer_within=30), room=1000)
+    line.theirs.send(WELCOME)
+    await line.connection.greet()
+    asked = (line.connection.publish("t", b"", 1, retain=False) for _ in range(20))
+    unanswered = asyncio.gather(*asked)
+    await asyncio.sleep(0)
+    line.theirs.send(b"".join(publish(b"x", packet=each) for each in range(1, 900)))
+    while not line.received:  # noqa: ASYNC110 - one turn of the loop is what counts
+        await asyncio.sleep(0)
+    line.connection.end("done")
+    line.theirs.close()
+    await unanswered
+    assert 20 < len(line.received) <= 64
