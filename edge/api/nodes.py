@@ -140,7 +140,7 @@ class JobRow(Struct, frozen=True, kw_only=True, gc=False):
 
 
 class ReplicaRow(Struct, frozen=True, kw_only=True, gc=False):
-    """A replica; `edgectl ps -o json` has the first ten fields, `reason` and `job`."""
+    """A replica; `edgectl ps -o json` has the first ten fields, and more of a job."""
 
     deployment: str
     workload: str

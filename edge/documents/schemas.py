@@ -176,15 +176,23 @@ def said(number: int, release: str = "") -> tuple[str, ...]:
     return (*numbers, f"{PROGRAM}{release}") if release else numbers
 
 
-@lru_cache(maxsize=RELEASES)
-def read(words: tuple[str, ...]) -> int:
+def read(words: Iterable[str]) -> int:
     """Return which schema number a device reads, by its report."""
+    return _read(tuple(words))
+
+
+@lru_cache(maxsize=RELEASES)
+def _read(words: tuple[str, ...]) -> int:
     return max((int(word) for word in words if word.isdecimal()), default=FIRST)
 
 
-@lru_cache(maxsize=RELEASES)
-def release(words: tuple[str, ...]) -> str:
+def release(words: Iterable[str]) -> str:
     """Return which edge-node a device runs, by its report; "" where it does not say."""
+    return _release(tuple(words))
+
+
+@lru_cache(maxsize=RELEASES)
+def _release(words: tuple[str, ...]) -> str:
     found = (word.removeprefix(PROGRAM) for word in words if word.startswith(PROGRAM))
     return next(found, "")
 

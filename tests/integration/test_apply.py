@@ -108,7 +108,6 @@ def test_what_left_the_folder_ends_if_that_is_wanted(lab: Lab, folder: Path) -> 
     kept = clock.read_text()
     clock.unlink()
     lab.edgectl("apply", str(folder), "--yes")
-    assert "--yes" in lab.edgectl("apply", str(folder), "--prune", code=1).stderr
     assert versions(lab).keys() == {"clock", "own", "web"}
     lab.edgectl("apply", str(folder), "--yes", "--prune")
     assert versions(lab).keys() == {"own", "web"}

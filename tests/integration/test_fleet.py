@@ -119,7 +119,7 @@ def test_a_deploy_runs_everywhere(fleet):
     assert sorted(row["node"] for row in rows) == list(NODES)
     assert all(row["healthy"] and row["state"] == "running" for row in rows)
     keys = "deployment workload replica revision node site state healthy address since"
-    assert list(rows[0]) == [*keys.split(), "reason", "job"]
+    assert list(rows[0]) == keys.split()
     assert all("1" in fleet.fetch(node) for node in NODES)
 
 

@@ -68,7 +68,7 @@ def deploy(  # noqa: PLR0913 - its options
     if chosen.is_json:
         from edge.ctl.output import tables
 
-        rows = [tables.picked(row, tables.PS_FIELDS) for row in status.replicas]
+        rows = [tables.replica(row) for row in status.replicas]
         shown = {"name": made.name, "version": made.version, "replicas": rows}
         terminal.show(chosen.data(shown))
 

@@ -32,7 +32,7 @@ def node(chosen: Chosen, name: str) -> None:
             raise not_found(f"cannot find node {name!r}; see `edgectl get nodes`")
         replicas = [row for row in opened.hub.replicas() if row.node == name]
     if chosen.is_json:
-        runs = [tables.picked(row, tables.PS_FIELDS) for row in replicas]
+        runs = [tables.replica(row) for row in replicas]
         terminal.show(chosen.data({"node": found[0], "replicas": runs}))
     else:
         terminal.show(_node(found[0], replicas, time.time()))
@@ -56,7 +56,7 @@ def deployment(chosen: Chosen, name: str) -> None:
         keys = opened.ledger.signed.get(found.stream, frozenset())
         signers = sorted(opened.ledger.operators[key].name for key in keys)
     if chosen.is_json:
-        runs = [tables.picked(row, tables.PS_FIELDS) for row in status.replicas]
+        runs = [tables.replica(row) for row in status.replicas]
         unplaced = [each.problem for each in status.unplaced]
         shown = {"deployment": found, "operators": signers, "replicas": runs}
         terminal.show(chosen.data({**shown, "unplaced": unplaced}))

@@ -98,7 +98,7 @@ def ps(chosen: Chosen, deployment: str, *, labels: Selectors, is_watched: bool) 
 
         shown = Listing(
             ask=ask,
-            data=lambda row: tables.picked(row, tables.PS_FIELDS),
+            data=tables.replica,
             table=lambda rows: tables.replicas(
                 rows, time.time(), is_wide=chosen.is_wide
             ),

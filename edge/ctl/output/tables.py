@@ -31,9 +31,8 @@ PS_FIELDS = (
     "healthy",
     "address",
     "since",
-    "reason",
-    "job",
 )
+JOB_FIELDS = (*PS_FIELDS, "reason", "job")
 NODE_FIELDS = (
     "name",
     "id",
@@ -78,6 +77,11 @@ def table(titles: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
 def picked(row: object, fields: Iterable[str]) -> dict[str, Any]:
     """Return exactly these fields of a row, in this order."""
     return {field: getattr(row, field) for field in fields}
+
+
+def replica(row: ReplicaRow) -> dict[str, Any]:
+    """Return a row of `edgectl ps` for programs; that of a service never changes."""
+    return picked(row, PS_FIELDS if row.job is None else JOB_FIELDS)
 
 
 def replicas(rows: Iterable[ReplicaRow], now: float, *, is_wide: bool = False) -> str:

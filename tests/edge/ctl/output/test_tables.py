@@ -38,7 +38,7 @@ REPLICA = ReplicaRow(
 
 def test_ps_has_exactly_the_promised_fields():
     """The issue fixes them."""
-    assert list(tables.picked(REPLICA, tables.PS_FIELDS)) == [
+    assert list(tables.replica(REPLICA)) == [
         "deployment",
         "workload",
         "replica",
@@ -49,8 +49,6 @@ def test_ps_has_exactly_the_promised_fields():
         "healthy",
         "address",
         "since",
-        "reason",
-        "job",
     ]
 
 
