@@ -169,14 +169,18 @@ def _look(state: State, now: float) -> _Scene:
         deployments=state.ground.deployments,
         standings=standings,
         assignments=state.assignments,
-        rolling=frozenset(n for n, each in state.courses.items() if each.is_under_way),
+        rolling=frozenset(
+            n
+            for n, each in state.courses.items()
+            if each.stage.memory.phase not in under_way.FINAL
+        ),
     )
     scaled = scales.step(known, state.scales, now)
     return _Scene(
         standings=standings,
         scales=scaled,
         sizes=sizes.of(each for each in holders if "@" not in each)
-        | {name: each.size for name, each in scaled.items()},
+        | {name: each.wanted for name, each in scaled.items()},
         reports=reports,
         taken=taken,
         holders=holders,

@@ -26,10 +26,17 @@ class Scaling(Struct, frozen=True, kw_only=True):
 
     workload: Workload
     gauge: Gauge
+    highest: int
+    """Of its assigned slots; above `had` while a version with a wider range runs."""
     had: int
     size: int
     obstacle: str = ""
     """Why no device can take one more."""
+
+    @property
+    def wanted(self) -> int:
+        """Return how many to place, of each version as far as its range goes."""
+        return self.highest if self.size == self.had else self.size
 
     def told(self, now: float) -> str:
         """Return it as people read it: how many of which range, and how busy."""
@@ -82,11 +89,15 @@ def step(known: ScaleInput, before: Scales, now: float) -> dict[str, Scaling]:
         highest = sizes.of(each.place.slot for each in copies).get(name, 0)
         had = sizes.within(workload, highest)
         is_changing = deployment.name in known.rolling or any(
-            each.place.version != deployment.version for each in copies
+            each.place.version != deployment.version
+            for each in copies
+            if each.node.is_reporting
         )
         more = 0 if is_changing else _granted(gauge.wish(now), copies)
         size = sizes.within(workload, had + more)
-        found[name] = Scaling(workload=workload, gauge=gauge, had=had, size=size)
+        found[name] = Scaling(
+            workload=workload, gauge=gauge, highest=highest, had=had, size=size
+        )
     return found
 
 

@@ -4,8 +4,11 @@ from collections import Counter
 from dataclasses import replace
 
 import pytest
+from msgspec import structs
 
+from edge import documents
 from edge.model import Port, Resources, Scale
+from edge.rollout.shapes import Limit, Rollout, Wave
 from edge.sim import fleet, network
 from edge.sim.network import CLEAN
 from edge.sim.scenario import draws
@@ -101,3 +104,22 @@ def test_one_more_without_a_device_is_told_and_no_failure() -> None:
     assert told.startswith("2 of 1\N{EN DASH}3, 100 %; cannot place shop/web.3: ")
     assert len([*scales.news({}, state.scales, now)]) == 1
     assert not [*scales.news(state.scales, state.scales, now)]
+
+
+def test_a_narrower_range_holds_once_its_version_has_proved_itself() -> None:
+    """Until then the version before serves with all its replicas."""
+    world = shop()
+    load(world, 0.5, 5)
+    (web,) = world.scenario.deployments["shop"]
+    web = structs.replace(web, scale=Scale(max=1, cpu=70), env={"NEW": "1"})
+    limits = Rollout(
+        strategy="rolling",
+        waves=(Wave(share=10_000),),
+        max_unavailable=Limit(count=1),
+        healthy_for=60.0,
+    )
+    second, _ = fleet.deployment("shop", (web,), version=2)
+    second = structs.replace(second, rollout=limits, fallback=1)
+    assert not world.hub.post(documents.sign(second, fleet.signing("operator")))
+    assert "2" in running(world.run(world.kernel.now + 30))
+    assert running(world.run(world.kernel.now + 90)) == ["1"]
