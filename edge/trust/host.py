@@ -117,6 +117,8 @@ def _asked(workload: Workload) -> Iterator[str]:
             yield f"{name}.volumes asks for {_short(volume.source)}"
     for device in workload.devices:
         yield f"{name}.devices asks for {_short(device)}"
+    if workload.disk:  # for QEMU's image, which may hold any program
+        yield f"{name}.disk asks for '/dev/kvm'"
     if workload.network == "host":
         yield f'{name}.network is "host"'
     for capability in security.capabilities:

@@ -23,6 +23,7 @@ OPERATORS = (
 ASKS: dict[str, dict[str, Any]] = {
     "volumes": {"volumes": (Volume(source="/srv", target="/look", read_only=True),)},
     "devices": {"devices": ("/dev/sda",)},
+    "disk": {"disk": a.workload().image},
     "network": {"network": "host"},
     "security.capabilities": {"security": Security(capabilities=("NET_ADMIN",))},
     "security.privileges": {"security": Security(privileges=True)},
