@@ -210,6 +210,7 @@ def _placed(
         places=placed.places,
         generation=ledger.trust.generation if ledger.trust else 1,
         term=state.term,
+        outranked=state.outranked,
         staged=ground.staged,
         before=ground.before,
     )
@@ -263,6 +264,7 @@ def _outlook(
         floors=state.floors,
         signed_at=state.planned_at,
         term=state.term,
+        outranked=state.outranked,
         relay=state.relay,
     )
 

@@ -49,6 +49,8 @@ class Desired(Struct, frozen=True, kw_only=True):
     """Root's; assignments of an older one count nothing any more."""
     term: int = 1
     """Of the hub that leads."""
+    outranked: frozenset[int] = frozenset()
+    """Terms whose documents are signed again."""
     staged: frozenset[str] = frozenset()
     """Deployments under a rollout: they move nothing but what they must."""
     before: Mapping[str, Deployment] = field(default_factory=dict)
@@ -379,7 +381,7 @@ def _changed(
     for name, standing in known.standings.items():
         last = known.last.get(standing.device)
         replicas = _within_limit(contents.get(name, ()), last)
-        if standing.is_revoked or not _differs(last, replicas, desired.generation):
+        if standing.is_revoked or not _differs(last, replicas, desired):
             continue
         floor = known.floors.get(standing.device, 0)
         yield Assignment(
@@ -403,8 +405,9 @@ def _within_limit(
 
 
 def _differs(
-    last: Assignment | None, replicas: tuple[ReplicaPlace, ...], generation: int
+    last: Assignment | None, replicas: tuple[ReplicaPlace, ...], desired: Desired
 ) -> bool:
     if last is None:
         return bool(replicas)
-    return last.replicas != replicas or last.generation != generation
+    is_void = last.generation != desired.generation or last.term in desired.outranked
+    return is_void or last.replicas != replicas

@@ -56,6 +56,8 @@ class PlanInput(Struct, frozen=True, kw_only=True):
     """By device id."""
     term: int = 1
     """Of the hub that leads; another one is no reason for another plan."""
+    outranked: frozenset[int] = frozenset()
+    """Terms whose documents are signed again."""
     sealed: Mapping[str, frozenset[str]] = field(default_factory=dict)
     """Device id → names of the secrets sealed to it."""
     versions: Mapping[str, tuple[int, int]] = field(default_factory=dict)
@@ -121,7 +123,7 @@ def plan(known: PlanInput, now: float = 0.0) -> Succession:
         made, problem = _fitted(known, site, members, slots, links)
         problem = "; ".join(filter(None, (problem, unread)))
         last = known.last.get(site)
-        if _is_signed(last, made):
+        if last and last.term not in known.outranked and _is_signed(last, made):
             continue
         wake_at = _rests_until(last, members, known.signed_at.get(site, -math.inf), now)
         if wake_at > now and not _is_urgent(last, made):
@@ -282,11 +284,8 @@ def _plan(
     )
 
 
-def _is_signed(last: Plan | None, made: Plan) -> bool:
-    return (
-        last is not None
-        and msgspec.structs.replace(made, term=last.term, seq=last.seq) == last
-    )
+def _is_signed(last: Plan, made: Plan) -> bool:
+    return msgspec.structs.replace(made, term=last.term, seq=last.seq) == last
 
 
 def _rests_until(

@@ -115,8 +115,16 @@ class Recovery(Struct, kw_only=True):
         """Note the newest handed in of each stream: what is lost still counts not."""
         for stream, number in numbers.items():
             wish = self.wishes.get(stream)
-            is_it = wish and device in wish.devices and number >= wish.held.version
-            if wish and is_it and self._is_lost(shelf, wish.held):
+            kept = shelf.get(stream)
+            # Ours of a higher term has taken its place there, with a lower number.
+            is_replaced = kept and len(kept.counter) > 1 and number == kept.counter[-1]
+            is_it = wish and (is_replaced or number >= wish.held.version)
+            if (
+                wish
+                and is_it
+                and device in wish.devices
+                and self._is_lost(shelf, wish.held)
+            ):
                 self.refused[stream] = wish.held
         self._forget_found(shelf)
 

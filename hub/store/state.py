@@ -81,6 +81,9 @@ class State(Struct, kw_only=True):
     ledger: Ledger
     term: int = 1
     """In what the hub signs; a new leader's is above all that were signed before."""
+    outranked: frozenset[int] = frozenset()
+    """Terms that this hub had before it learned of a higher one that its database
+    forgot. Devices may have refused what it signed in them."""
     shelf: Shelf = field(default_factory=Shelf)
     heard: dict[str, Heard] = field(default_factory=dict)
     presence: dict[str, Presence] = field(default_factory=dict)
@@ -221,7 +224,7 @@ class State(Struct, kw_only=True):
     def _index(self, document: Document, digest: str, envelope: bytes) -> None:
         self.shelf.put(document, digest, envelope)
         if isinstance(document, Assignment | Plan | Beacon):
-            self.term = max(self.term, min(document.term, TERM_MAX))
+            self._learn_term(min(document.term, TERM_MAX))
         if isinstance(document, Assignment):
             self.assignments[document.device] = document
         if isinstance(document, Control) and document.action == "abort":
@@ -229,6 +232,10 @@ class State(Struct, kw_only=True):
             self.aborted[document.name] = max(document.target, before)
         if isinstance(document, Plan):
             self._remember_basis(document, digest)
+
+    def _learn_term(self, term: int) -> None:
+        if term > self.term:
+            self.term, self.outranked = term, self.outranked | {self.term}
 
     def _remember_basis(self, plan: Plan, digest: str) -> None:
         self.bases[digest] = basis(self.ledger, self.shelf, plan)

@@ -181,3 +181,13 @@ def test_the_hub_decides_again_when_a_plan_has_rested() -> None:
     carry_out(made)
     assert made.decides_at is not None
     assert made.decides_at > NOW
+
+
+def test_what_a_forgotten_term_outranks_is_signed_again() -> None:
+    """A new leader alone is no reason for that."""
+    made = state(signed(builders.deployment()))
+    carry_out(made)
+    made.take(judge(signed(builders.beacon(9, term=5)), made.ledger, NOW))
+    assert [(e.term, e.seq) for e in carry_out(made).plan.assignments] == [(5, 2)]
+    made.term += 1
+    assert not carry_out(made).plan.assignments

@@ -179,3 +179,11 @@ def test_a_lying_site_pauses_the_hub_once_an_hour(
         made.settle(Shelf(), ids, now + ASK_FOR)
     # Of five liars each is asked, and doubted, in a minute of its own at worst.
     assert paused <= ASK_FOR * len(DEVICES)
+
+
+def test_a_device_that_took_the_word_of_a_new_leader_is_not_doubted() -> None:
+    """It listed the lost one a moment before, and has it no more."""
+    shelf = shelf_of(signed(builders.beacon(2, term=3)))
+    made = asking(lists("beacon", 8), shelf=shelf)
+    made.take(shelf, N1.id, {"beacon": 2})
+    assert made.settle(shelf, [N1.id], NOW + ASK_FOR) == recovery.Given()
