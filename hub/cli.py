@@ -133,7 +133,7 @@ def _status(options: argparse.Namespace, chosen: Settings) -> int:
 
     if not identity.exists(chosen.state):
         return _nothing(chosen)
-    with closing(opening.store(chosen)) as store:
+    with closing(opening.store(chosen, writes=False)) as store:
         meta = store.meta()
     me = identity.load(chosen.state)
     word = _word(chosen, identity.fingerprint(me), meta.get(adoption.CODE, ""))
@@ -161,7 +161,7 @@ def _hubs(
     from hub.leadership import seats
     from hub.store import opening
 
-    with closing(opening.server(chosen)) as shared:
+    with closing(opening.server(chosen, writes=False)) as shared:
         found = seats.rows(shared.seats(), meta)
     if options.o == "json":
         return msgspec.to_builtins(found)
@@ -240,6 +240,8 @@ def _restore(options: argparse.Namespace, chosen: Settings) -> int:
         found[FILE] = settings.render(chosen).encode()
     backup.restore(options.file, chosen.state / DATABASE, found, chosen.database)
     told = f"restored the hub in {chosen.state}, for {chosen.url}"
+    if chosen.database:
+        told += "; a fleet that was in its database stays as it is"
     start = settings.command("run", chosen.state)
     print(f"{told}; start it with `{start}`", file=sys.stderr)
     return 0

@@ -85,7 +85,9 @@ async def run(settings: Settings) -> None:
         stop = _stop_signal()
         live = partial(_live, settings, stop)
         while await (
-            Candidate(chosen=settings, lead=live, stop=stop, say=say).run()
+            Candidate(
+                chosen=settings, lead=live, check=check_clock, stop=stop, say=say
+            ).run()
             if settings.database
             else live(None)
         ):

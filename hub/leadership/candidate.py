@@ -73,6 +73,8 @@ class Candidate:
 
     chosen: Settings
     lead: Lead
+    check: Callable[[State, float], None]
+    """Raises what would keep it from leading: nobody should count on it then."""
     stop: asyncio.Event
     say: Say
     _has_led: bool = False
@@ -103,7 +105,7 @@ class Candidate:
             with server.bind(api.host, api.port) as listening:
                 shared.sit_down(f"{settings.bracketed(own)}:{api.port}")
                 pulse = Pulse(shared)
-                handing = Handing(pulse, own)
+                handing = Handing(pulse, own, self.say)
                 async with _beside() as tasks:
                     tasks.create_task(pulse.run())
                     tasks.create_task(handing.watch())
@@ -125,7 +127,7 @@ class Candidate:
         read_at = -READ_EVERY
         while not pulse.has_lock and not self.stop.is_set():
             if time.monotonic() - read_at >= READ_EVERY:
-                await asyncio.to_thread(along.read_on)
+                self.check(await asyncio.to_thread(along.read_on), time.time())
                 read_at, pulse.is_willing = time.monotonic(), True
                 continue
             await pulse.beat()
@@ -177,9 +179,10 @@ async def _beside() -> AsyncIterator[asyncio.TaskGroup]:
 
 
 def _own_address(listens: str, towards_database: str) -> str:
-    """Return where other hubs reach this one."""
+    """Return where other hubs reach this one; in IPv4 if there is any, as they do."""
     if listens not in EVERYWHERE:
         return proxy.plain(str(socket.getaddrinfo(listens, None)[0][4][0]))
+    found = [*addresses.reachable(netlink.machine())]
     if towards_database and not ip_address(towards_database).is_loopback:
-        return proxy.plain(towards_database)
-    return next(iter(addresses.reachable(netlink.machine())), settings.LOOPBACK[1])
+        found.insert(0, proxy.plain(towards_database))
+    return min(found, key=lambda each: ":" in each, default=settings.LOOPBACK[1])

@@ -6,6 +6,7 @@ A connection ends with the term of its leader, which may have no power to end it
 
 import asyncio
 import socket
+from collections.abc import Callable
 from contextlib import closing, suppress
 
 from hub import settings
@@ -27,7 +28,9 @@ CROWD = Crowd()
 class Handing:
     """The callers of one follower; the leader knows it by the address ``own``."""
 
-    def __init__(self, pulse: Pulse, own: str) -> None:
+    def __init__(self, pulse: Pulse, own: str, say: Callable[[str], None]) -> None:
+        self._say = say
+        self._missed = ""
         self._pulse = pulse
         self._own = own
         self._shares = Shares(all_max=CROWD.open_max, each_max=CROWD.address_max)
@@ -53,13 +56,25 @@ class Handing:
             if not held.grow(1):
                 return
             said = proxy.line(opened.getpeername(), opened.getsockname())
-            async with asyncio.timeout(WAIT_MAX):
-                while (there := await self._offer(said)) is None:  # noqa: ASYNC110
-                    await asyncio.sleep(AGAIN_AFTER)
+            there = await self._wait(said)
             with closing(there[1]):
                 here = await asyncio.open_connection(sock=opened.dup())
                 opened.close()
                 await self._carry(here, there)
+
+    async def _wait(self, said: bytes) -> Line:
+        """Return a connection to the leader; raise `TimeoutError`, told once."""
+        try:
+            async with asyncio.timeout(WAIT_MAX):
+                while (there := await self._offer(said)) is None:  # noqa: ASYNC110
+                    await asyncio.sleep(AGAIN_AFTER)
+                return there
+        except TimeoutError:
+            if self._leader not in {"", self._missed}:
+                self._missed = self._leader
+                problem = f"cannot hand callers on from {self._own} to {self._leader}"
+                self._say(f"{problem}: check the firewall, and `listen` of both hubs")
+            raise
 
     async def _carry(self, here: Line, there: Line) -> None:
         ends = {here[1], there[1]}

@@ -22,10 +22,10 @@ class Along:
         self._document = 0
         self._reports: dict[str, float] = {}
 
-    def read_on(self) -> None:
-        """Take in the documents and reports that came since the last time."""
+    def read_on(self) -> State:
+        """Return it with the documents and reports that came since the last time."""
         news = self._news()
-        state.catch_up(self._state, news)
+        return state.catch_up(self._state, news)
 
     def whole(self) -> State:
         """Return all of it; nobody else may be writing."""

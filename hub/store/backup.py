@@ -121,7 +121,10 @@ def hand_over(folder: Path) -> None:
 
 def _fetch(there: Settings, path: Path, key: str) -> Path:
     """Copy a database on a server into a file, and return that."""
-    with closing(opening.store(there)) as shared, closing(Store(path)) as copy:
+    with (
+        closing(opening.store(there, writes=False)) as shared,
+        closing(Store(path)) as copy,
+    ):
         opening.check_own(shared.engine.name, shared.meta(), key)
         copy.become(shared, {})
     return path

@@ -35,8 +35,7 @@ def move(chosen: Settings, target: str, key: str) -> str:
     ):
         if chosen.database:
             opening.check_own(old.engine.name, old.meta() | {STANDING: LIVE}, key)
-        if target:
-            opening.check_free(new.engine.name, new.meta(), key)
+        opening.check_free(new.engine.name, new.meta(), key)
         new.become(old, {OWNER: key, STANDING: COPY})
         old.commit(Batch(meta={OWNER: key, STANDING: LEFT}))
         files.write(path, text)

@@ -22,19 +22,21 @@ LIVE, COPY, LEFT = "", "copy", "left"
 """It is in use; no hub has used it since it was copied; its fleet has moved away."""
 
 
-def store(settings: Settings) -> Store:
+def store(settings: Settings, *, writes: bool = True) -> Store:
     """Return the hub's database, whoever's it is; raise `StoreError`."""
-    return Store(server(settings) if settings.database else settings.state / DATABASE)
+    if settings.database:
+        return Store(server(settings, writes=writes))
+    return Store(settings.state / DATABASE)
 
 
-def server(settings: Settings) -> "Postgres":
+def server(settings: Settings, *, writes: bool = True) -> "Postgres":
     """Return a new connection to PostgreSQL; most hubs do without its 10 MiB."""
     try:
         from hub.store.engines.postgres import Postgres  # noqa: PLC0415
     except ImportError as error:
         advice = f"{sys.executable} -m pip install 'tutti-edge[hub,postgres]'"
         raise ConfigError(f"cannot use PostgreSQL without psycopg: {advice}") from error
-    return Postgres(settings.database, settings.state / PASSWORDS)
+    return Postgres(settings.database, settings.state / PASSWORDS, writes=writes)
 
 
 def check_own(name: str, meta: Mapping[str, str], key: str) -> None:

@@ -46,7 +46,9 @@ ITS_END = {
 CALLED = "edge-hub "
 SEATS = """
 SELECT pid, application_name, extract(epoch FROM backend_start)::float8,
-    coalesce(extract(epoch FROM state_change), 0)::float8,
+    coalesce(extract(epoch FROM
+        CASE WHEN state = 'active' AND wait_event_type IS DISTINCT FROM 'Client'
+        THEN now() ELSE state_change END), 0)::float8,
     pid IN (SELECT pid FROM pg_locks
         WHERE locktype = 'advisory' AND objid::bigint = %s AND granted)
 FROM pg_stat_activity
@@ -54,7 +56,8 @@ WHERE datname = current_database() AND usename = session_user
     AND starts_with(application_name, %s)
 ORDER BY backend_start
 """
-"""Who is there, by what the server knows anyway: a full disk does not hide it."""
+"""Who is there, by what the server knows anyway: a full disk does not hide it.
+Who waits for the server is not silent."""
 ADVICE = {
     "No space left": "make room on its disk",
     "read-only": "let it be written, or name its primary",
@@ -67,7 +70,7 @@ ADVICE = {
 class Postgres:
     """Implements `hub.store.database.Engine`; threads take turns."""
 
-    def __init__(self, url: str, passwords: Path) -> None:
+    def __init__(self, url: str, passwords: Path, *, writes: bool = True) -> None:
         """Connect; ``passwords`` is read as libpq reads ``.pgpass``, if it is there."""
         self.name = without_password(url)
         self._turn = threading.RLock()
@@ -76,10 +79,15 @@ class Postgres:
         except psycopg.Error:  # its words repeat the password
             advice = "check what follows `?`, and write signs in a password as %XX"
             raise StoreError(f"cannot read {self.name}: {advice}") from None
-        if passwords.exists():
-            given.setdefault("passfile", str(passwords))
+        # Never root's own: a command would work where the hub's unit does not.
+        given.setdefault("passfile", str(passwords))
         with self._errors("reach"):
-            self._raw = psycopg.connect(**given)
+            try:
+                self._raw = psycopg.connect(**given)
+            except psycopg.OperationalError as error:
+                if writes or "read-only" not in str(error):
+                    raise
+                self._raw = psycopg.connect(**given | {"target_session_attrs": "any"})
         self._line = socket.socket(fileno=os.dup(self._raw.fileno()))
         self._engine = sa.create_engine(
             "postgresql+psycopg://", creator=lambda: self._raw, poolclass=sa.StaticPool

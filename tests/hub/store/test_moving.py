@@ -85,6 +85,25 @@ def test_a_move_that_lost_its_power_is_done_again(hub, edge_hub, postgresql) -> 
     assert content(hub) == before
 
 
+def test_a_database_that_was_left_overwrites_nothing(hub, edge_hub, postgresql) -> None:
+    """An old hub.toml came back."""
+    url = postgresql.fresh()
+    edge_hub(hub, "move-database", url)
+    edge_hub(hub, "move-database", "sqlite")
+    (hub / "hub.toml").write_text(f'database = "{url}"')
+    assert "holds a hub already" in edge_hub(hub, "move-database", "sqlite", code=1)
+
+
+def test_a_read_only_database_is_backed_up(hub, edge_hub, postgresql) -> None:
+    """That is when people want a backup."""
+    url = postgresql.fresh()
+    edge_hub(hub, "move-database", url)
+    name = url.rpartition("/")[2]
+    postgres.ask(url, f"ALTER DATABASE {name} SET default_transaction_read_only = on")
+    assert "wrote" in edge_hub(hub, "backup", hub / "backup")
+    edge_hub(hub, "status")
+
+
 def test_hubs_with_other_keys_share_no_database(hub, edge_hub, postgresql) -> None:
     """Whichever command brings them together."""
     url, other, file = postgresql.fresh(), hub.with_name("other"), hub / "backup"

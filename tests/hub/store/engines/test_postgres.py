@@ -1,6 +1,7 @@
 """What only a server can do to a hub, on a real one."""
 
 import os
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from pathlib import Path
 
@@ -15,6 +16,7 @@ from hub.store.engines.postgres import Postgres
 from hub.store.records import Batch
 from tests.support import postgres
 from tests.support.hubs import free_port
+from tests.support.labs import wait
 
 NONE = Path("/nonexistent")
 OTHERS_END = """SELECT pg_terminate_backend(pid, 10000) FROM pg_stat_activity
@@ -105,3 +107,26 @@ def test_a_pooler_is_refused(postgresql, tmp_path: Path, mode: str) -> None:
         pytest.raises(StoreError, match="a pooler is in between"),
     ):
         Postgres(url, NONE)
+
+
+def test_who_waits_for_the_server_is_not_silent(postgresql) -> None:
+    """A follower would end a leader for a slow disk; it gives up by itself."""
+    url = postgresql.fresh()
+    with (
+        closing(Postgres(url, NONE)) as slow,
+        closing(Postgres(url, NONE)) as other,
+        ThreadPoolExecutor() as threads,
+    ):
+
+        def write() -> None:
+            with slow.transaction("write") as raw:
+                raw.exec_driver_sql("SELECT pg_sleep(30)")
+
+        slow.sit_down("slow:1")
+        assert other.seats() == other.seats()
+        writing = threads.submit(write)
+        asleep = "SELECT 1 FROM pg_stat_activity WHERE wait_event = 'PgSleep'"
+        wait(lambda: postgres.ask(url, asleep), "its statement")
+        assert other.seats() != other.seats()
+        slow.sever()
+        assert isinstance(writing.exception(), StoreAway)
