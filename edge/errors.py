@@ -7,6 +7,7 @@
     ├── ConfigError          the operator's set-up: a setting, a key, a folder
     │   ├── KeyMissing       this machine does not hold the key that signs
     │   └── StoreError       state on disk that cannot be read or written
+    │       ├── StoreAway    a database server does not do it now; later it may
     │       └── Damaged      state that says who a device is, and says nothing any more
     ├── WireError            a peer's bytes are not what the protocol allows
     ├── TrustError           a refusal: signature, scope, recipient, version

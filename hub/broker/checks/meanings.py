@@ -101,7 +101,7 @@ MEANINGS: Mapping[str, Meaning] = {
     "queue": Meaning(
         "what is said to somebody who is away is kept",
         "what is said while the hub is away or busy gets lost, events for good",
-        "allow twice the number of devices: max_queued_messages (Mosquitto), "
+        "allow six for each device: max_queued_messages (Mosquitto), "
         "max_mqueue_len (EMQX), max_offline_messages (VerneMQ), max_queue (ejabberd), "
         "max-queue-size (HiveMQ)",
         "warning",
