@@ -1,12 +1,14 @@
-"""A day of what every device measured, small enough to stay in the hub's memory.
+"""A day of what every device measured.
 
 Five minutes are one point (`hub.telemetry.block`). The hour that goes on is open, those
-before it are packed: a device with 22 figures takes 50 kB at most. What comes late, as
+before it are packed: a device with 22 figures takes 50 kB at most. Once written, they
+are read from the disk when somebody asks (`hub.telemetry.keeping`). What comes late, as
 from a device that was offline, is put where it belongs.
 """
 
 from collections.abc import Iterable, Iterator, Mapping
 from types import MappingProxyType
+from typing import SupportsBytes
 
 from msgspec import Struct
 
@@ -43,7 +45,7 @@ class _Device(Struct):
     traffic: dict[str, _Counted] = {}
     open: dict[int, Rows] = {}
     """By number of the hour."""
-    packed: dict[int, bytes] = {}
+    packed: dict[int, SupportsBytes] = {}
 
 
 class History:
@@ -143,11 +145,17 @@ class History:
         """Return an hour of a device to be written down, b"" for none."""
         device = self._devices.get(node) or _Device()
         rows = device.open.get(hour)
-        return block.pack(rows) if rows else device.packed.get(hour, b"")
+        return block.pack(rows) if rows else bytes(device.packed.get(hour, b""))
 
-    def restore(self, node: str, hour: int, packed: bytes) -> None:
+    def restore(self, node: str, hour: int, packed: SupportsBytes) -> None:
         """Take in an hour that was written down; the newest one last."""
         self._devices.setdefault(node, _Device()).packed[hour] = packed
+
+    def shelve(self, node: str, hour: int, written: SupportsBytes) -> None:
+        """Let go of a packed hour that is on the disk, unless it changed since."""
+        device = self._devices.get(node)
+        if device and hour in device.packed and hour not in self.changed:
+            device.packed[hour] = written
 
     def recall(self) -> None:
         """Know the latest figures again, by the newest hour of each device."""
@@ -161,6 +169,8 @@ class History:
     @staticmethod
     def _opened(device: _Device, hour: int) -> Rows:
         if hour not in device.open:
+            for over in [each for each in device.open if each < hour]:
+                device.packed[over] = block.pack(device.open.pop(over))
             device.open[hour] = _rows(device.packed.pop(hour, b""))
         return device.open[hour]
 
@@ -180,9 +190,9 @@ def _hours(device: _Device) -> Iterator[tuple[int, Rows]]:
         yield hour, _rows(packed)
 
 
-def _rows(packed: bytes) -> Rows:
+def _rows(packed: SupportsBytes) -> Rows:
     """Return an hour; a disk may have damaged it, and then it is an empty one."""
     try:
-        return block.unpack(packed) if packed else {}
+        return block.unpack(bytes(packed)) if packed else {}
     except ValueError:
         return {}

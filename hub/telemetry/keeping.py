@@ -2,11 +2,14 @@
 
 Written twice an hour and at the end: 75 MB a day for 1,000 devices, and for five less
 than half a megabyte. Losing these files loses charts and nothing else: no error of
-theirs stops the hub.
+theirs stops the hub. Of an hour that is over, memory keeps only where it is.
 """
 
 import asyncio
-from collections.abc import Callable
+import os
+import weakref
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import suppress
 from pathlib import Path
 
 import msgspec
@@ -25,6 +28,27 @@ Clock = Callable[[], float]
 Say = Callable[[str], None]
 
 
+class _Opened:
+    """A file as it was, whatever gets its name, while a part of it is known."""
+
+    def __init__(self, path: Path) -> None:
+        self.descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
+        weakref.finalize(self, os.close, self.descriptor)
+
+
+class _Part(msgspec.Struct, frozen=True, gc=False):
+    """Where one device's hour is."""
+
+    file: _Opened
+    begin: int
+    size: int
+
+    def __bytes__(self) -> bytes:
+        with suppress(OSError):
+            return os.pread(self.file.descriptor, self.size, self.begin)
+        return b""
+
+
 async def keep(history: History, state: Path, clock: Clock, say: Say) -> None:
     """Write what is new now and then, and once more when cancelled."""
     while True:
@@ -36,21 +60,40 @@ async def keep(history: History, state: Path, clock: Clock, say: Say) -> None:
 
 async def save(history: History, state: Path, now: float, say: Say) -> None:
     """Write the hours that changed, and remove those of yesterday."""
-    changed, history.changed = history.changed, set()
-    found: dict[int, dict[str, bytes]] = {hour: {} for hour in sorted(changed)}
     for count, node in enumerate(history.nodes):
         history.settle(node, now)
-        for hour, blocks in found.items():
-            packed = history.block(node, hour)
-            if packed:
-                blocks[node] = packed
         if count % AT_ONCE == 0:
             await asyncio.sleep(0)
     try:
-        await asyncio.to_thread(_write, state / FOLDER, found, now)
-    except StoreError as error:
-        history.changed |= changed
+        for hour, path in _hours(state / FOLDER):
+            if hour < block.number(now - KEPT_FOR):
+                files.remove(path)
+        history.changed = {
+            e for e in history.changed if e >= block.number(now - KEPT_FOR)
+        }
+        for hour in sorted(history.changed):
+            await _save_hour(history, hour, state / FOLDER / str(hour))
+    except (StoreError, OSError) as error:
         say(str(error))
+
+
+async def _save_hour(history: History, hour: int, path: Path) -> None:
+    """One at a time: a device that was away for a day changes all of them."""
+    history.changed.discard(hour)
+    blocks: dict[str, bytes] = {}
+    try:
+        for count, node in enumerate(history.nodes):
+            if packed := history.block(node, hour):
+                blocks[node] = packed
+            if count % AT_ONCE == 0:
+                await asyncio.sleep(0)
+        data = msgspec.msgpack.encode(blocks)
+        await asyncio.to_thread(files.write, path, data)
+    except BaseException:
+        history.changed.add(hour)
+        raise
+    for node, part in _parts(path, data, blocks):
+        history.shelve(node, hour, part)
 
 
 def load(history: History, state: Path, now: float, say: Say) -> None:
@@ -60,20 +103,22 @@ def load(history: History, state: Path, now: float, say: Say) -> None:
             try:
                 data = files.read(path, at_most=FILE_MAX) or b""
                 kept = msgspec.msgpack.decode(data, type=dict[str, bytes])
-            except (StoreError, msgspec.MsgspecError) as error:
+                for node, part in _parts(path, data, kept):
+                    history.restore(node, hour, part)
+            except (StoreError, OSError, msgspec.MsgspecError) as error:
                 say(f"charts miss an hour: cannot read {path}: {error}")
-                continue
-            for node, packed in kept.items():
-                history.restore(node, hour, packed)
     history.recall()
 
 
-def _write(folder: Path, found: dict[int, dict[str, bytes]], now: float) -> None:
-    for hour, blocks in found.items():
-        files.write(folder / str(hour), msgspec.msgpack.encode(blocks))
-    for hour, path in _hours(folder):
-        if hour < block.number(now - KEPT_FOR):
-            files.remove(path)
+def _parts(
+    path: Path, data: bytes, blocks: Mapping[str, bytes]
+) -> Iterator[tuple[str, _Part]]:
+    """Yield where each block is in a file that holds ``data``."""
+    file, end = _Opened(path), 0
+    for node, packed in blocks.items():
+        if (begin := data.find(packed, end)) >= 0:
+            end = begin + len(packed)
+            yield node, _Part(file, begin, len(packed))
 
 
 def _hours(folder: Path) -> list[tuple[int, Path]]:

@@ -1,6 +1,8 @@
 import asyncio
+import tracemalloc
 from contextlib import suppress
 from pathlib import Path
+from random import Random
 
 from hub.telemetry import keeping
 from hub.telemetry.history import History
@@ -103,3 +105,22 @@ async def test_it_is_written_when_the_hub_ends(tmp_path: Path) -> None:
     with suppress(asyncio.CancelledError):
         await loop
     assert len(list((tmp_path / "telemetry").iterdir())) == 3
+
+
+async def test_hours_that_are_over_leave_the_memory(tmp_path: Path) -> None:
+    """A day of 10,000 devices would be half a gigabyte; late figures still fit in."""
+    history, rng = History(), Random(1)
+    await kept(measured(), tmp_path / "warm")
+    tracemalloc.start()
+    for at in range(int(NOW - 20 * HOUR), int(NOW - HOUR), 300):
+        figures = {f"app_{n}": rng.random() for n in range(50)}
+        history.take("n1", told(figures, at), NOW)
+    before = tracemalloc.get_traced_memory()[0]
+    await keeping.save(history, tmp_path, NOW, print)
+    after = tracemalloc.get_traced_memory()[0]
+    tracemalloc.stop()
+    assert after < before / 2
+    history.take("n1", told({"app_0": 7.0}, NOW - 9 * HOUR), NOW)
+    points = (await kept(history, tmp_path)).series("n1", "app_0")
+    assert points == history.series("n1", "app_0")
+    assert (len(points), max(each.high for each in points)) == (19 * 12, 7.0)
