@@ -48,19 +48,24 @@ def begin() -> None:
 
 
 def _load_edgectl() -> object:
-    """Load it, and have the hub hear of a deploy before all the rest."""
+    """Load it, and have the hub hear of a deploy or a list before all the rest."""
     if _is_deploy(sys.argv[1:]):
         import_msgspec()
         import_module("edge.ctl.fleet.early").begin_deploy(None)
+    elif sys.argv[1:3] == ["get", "nodes"] and not _is_other(sys.argv[1:]):
+        import_msgspec()
+        import_module("edge.ctl.fleet.early").begin_nodes(None)
     return import_module("edge.ctl.main")
 
 
 def _is_deploy(words: Sequence[str]) -> bool:
     """Return whether something is deployed to the fleet that is chosen."""
-    others = ("--context", "--help", "-h")
     has_file = any(not word.startswith("-") for word in words[1:])
-    is_other = any(word.startswith(others) for word in words)
-    return words[:1] == ["deploy"] and has_file and not is_other
+    return words[:1] == ["deploy"] and has_file and not _is_other(words)
+
+
+def _is_other(words: Sequence[str]) -> bool:
+    return any(word.startswith(("--context", "--help", "-h")) for word in words)
 
 
 def import_msgspec() -> None:

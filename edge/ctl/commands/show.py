@@ -10,7 +10,7 @@ from edge.api.deployments import DeploymentRow
 from edge.api.nodes import NodeRow, ReplicaRow
 from edge.ctl.commands import listing, maintenance
 from edge.ctl.commands.listing import Listing
-from edge.ctl.fleet import strangers
+from edge.ctl.fleet import early, strangers
 from edge.ctl.fleet.fleet import DEVICES, Fleet, open_fleet
 from edge.ctl.options import DEPLOYMENTS, SELECTOR, Chosen, shared
 from edge.ctl.output import tables, terminal
@@ -39,7 +39,10 @@ def get() -> None:
 @shared
 def nodes(chosen: Chosen, *, labels: Selectors, is_watched: bool) -> None:
     """List the devices, by name; says which of them nobody vouches for."""
+    begun = early.begin_nodes(chosen.context)
+    early.begin_nodes.cache_clear()  # a lab asks again and again in one process
     with open_fleet(chosen.context) as opened:
+        opened.ask_ahead(begun=begun)
         opened.sync_trust()
 
         def ask(known: str, wait: float) -> tuple[Sequence[NodeRow] | None, str]:

@@ -138,11 +138,8 @@ class Memory(Struct, kw_only=True):
 
     def hidden(self, prefix: str) -> tuple[str, ...]:
         """Return streams this machine saw that the hub did not show in this run."""
-        return tuple(
-            stream
-            for stream in sorted(self.ledger.heads)
-            if stream.startswith(prefix) and stream not in self.served
-        )
+        seen = {each for each in self.ledger.heads if each.startswith(prefix)}
+        return tuple(sorted(seen - self.served))
 
     def save(self) -> None:
         """Write chain and heads durably; another command's newer heads stay."""

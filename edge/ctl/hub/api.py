@@ -38,7 +38,13 @@ from edge.api.nodes import NodeRow, Nodes, ReplicaRow, Replicas, VoucherRow, Vou
 from edge.api.telemetry import Figures, FiguresRow
 from edge.ctl.hub import session
 from edge.ctl.hub.answers import Stage
-from edge.ctl.hub.paths import NODES, documents_path, replicas_path, trust_path
+from edge.ctl.hub.paths import (
+    NODES,
+    documents_path,
+    nodes_after,
+    replicas_path,
+    trust_path,
+)
 from edge.ctl.hub.session import Session
 from edge.ctl.hub.web import Connection, Reply
 from edge.documents import Session as SessionDocument
@@ -186,8 +192,7 @@ class Hub:
         for _ in range(PAGES_MAX):
             if not page.next:
                 return tuple(found), etag
-            query = f"{NODES}&after={quote(page.next, safe='')}"
-            page = _read(self._get(query), Nodes)
+            page = _read(self._get(nodes_after(page.next)), Nodes)
             found += page.nodes
         raise WireError("cannot read the devices: the list has no end")
 

@@ -17,6 +17,11 @@ def reaching(name: str) -> tuple[str, ...]:
     return replicas_path(name.partition("/")[0]), *devices
 
 
+def nodes_after(name: str) -> str:
+    """Return where the list of devices goes on."""
+    return f"{NODES}&after={quote(name, safe='')}"
+
+
 def trust_path(version: int) -> str:
     """Return where trust documents newer than ``version`` are."""
     return f"/v1/trust?since={version}"

@@ -35,6 +35,7 @@ FRESH_FOR = 5.0
 """Seconds after which nothing that was asked ahead is used: a person may have typed a
 passphrase meanwhile. The hub closes a connection that never asked anything after 10 s,
 and its answers get old."""
+AHEAD_MAX = 16  # questions
 READ_MAX = 64 * 1024  # bytes of an answer without an end, at once
 PORTS = {"https": 443, "http": 80}
 
@@ -309,15 +310,23 @@ class Ahead(threading.Thread):
     """Opens a connection and asks some questions while the program still loads."""
 
     def __init__(
-        self, connection: Connection, paths: Iterable[str], headers: Mapping[str, str]
+        self,
+        connection: Connection,
+        paths: Iterable[str],
+        headers: Mapping[str, str],
+        then: Callable[[Reply], str] = lambda _: "",
     ) -> None:
-        """Begin at once; nobody else uses the connection until it is done."""
+        """Begin at once; nobody else uses the connection until it is done.
+
+        ``then`` names what to ask because of an answer, "" for nothing.
+        """
         super().__init__(name="ahead", daemon=True)
         self.connection = connection
         self.replies: dict[str, Reply] = {}
         """By path; a refusal is left out: who asks again may ask in another way."""
         self.trouble: Exception | None = None
-        self._paths = tuple(paths)
+        self._paths = list(paths)
+        self._then = then
         self._headers = headers
         self.start()
 
@@ -329,6 +338,8 @@ class Ahead(threading.Thread):
                 reply = self.connection.get(path, self._headers)
                 if reply.status == http.HTTPStatus.OK:
                     self.replies[path] = reply
+                    if len(self._paths) < AHEAD_MAX and (more := self._then(reply)):
+                        self._paths.append(more)
         except Exception as error:  # noqa: BLE001 - raised where somebody waits for it
             self.trouble = error
 
