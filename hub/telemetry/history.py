@@ -6,6 +6,7 @@ are read from the disk when somebody asks (`hub.telemetry.keeping`). What comes 
 from a device that was offline, is put where it belongs.
 """
 
+import sys
 from collections.abc import Iterable, Iterator, Mapping
 from types import MappingProxyType
 from typing import SupportsBytes
@@ -162,8 +163,8 @@ class History:
         for device in self._devices.values():
             rows = _rows(device.packed[max(device.packed)]) if device.packed else {}
             for key, row in rows.items():
-                *_, last = block.points(row)
-                device.latest[key] = last.last
+                *_, last = block.points(row[-block.WIDTH :])
+                device.latest[sys.intern(key)] = last.last
                 device.at = max(device.at, last.at)
 
     @staticmethod
@@ -193,6 +194,6 @@ def _hours(device: _Device) -> Iterator[tuple[int, Rows]]:
 def _rows(packed: SupportsBytes) -> Rows:
     """Return an hour; a disk may have damaged it, and then it is an empty one."""
     try:
-        return block.unpack(bytes(packed)) if packed else {}
+        return block.unpack(data) if (data := bytes(packed)) else {}
     except ValueError:
         return {}

@@ -117,25 +117,25 @@ def _found(site: Site, devices: int) -> None:
     shown = authority.issue_server(ca, [HOST], key, window)
     (site.state / certificate.CERTIFICATE).write_bytes(shown)
     (site.state / certificate.KEY).write_bytes(key)
-    _remember(site.state / keeping.FOLDER, devices, now)
+    remember(site.state / keeping.FOLDER, devices, now)
     site.start()
     site.edgectl("hub", "adopt", site.url, "--fingerprint", proof)
 
 
-def _remember(folder: Path, devices: int, now: float) -> None:
+def remember(folder: Path, devices: int, now: float, whose=WORKLOADS) -> None:
     """Write a day of figures as the hub keeps it."""
     folder.mkdir(exist_ok=True)
     for hour in range(block.number(now) - HOURS + 1, block.number(now)):
-        kinds = [_hour(hour, Random(f"{hour} {kind}")) for kind in range(KINDS)]
+        kinds = [_hour(hour, Random(f"{hour} {kind}"), whose) for kind in range(KINDS)]
         kept = {f"n{each}": kinds[each % KINDS] for each in range(1, devices + 1)}
         (folder / str(hour)).write_bytes(msgspec.msgpack.encode(kept))
 
 
-def _hour(hour: int, rng: Random) -> bytes:
+def _hour(hour: int, rng: Random, whose: tuple[str, ...]) -> bytes:
     rows: block.Rows = {}
     begins_at = hour * block.BLOCK_FOR
     for at in range(begins_at, begins_at + block.BLOCK_FOR, int(block.POINT_FOR)):
-        for workload in WORKLOADS:
+        for workload in whose:
             front = f"{workload}/" if workload else ""
             for key, span in figures_until(workload, at, rng).series.items():
                 block.add(rows, front + key, at, span)

@@ -4,7 +4,8 @@ For each size a new hub with SQLite and its own Mosquitto, and the real `edgectl
 devices are simulated in this process (`tests.bench.scale_devices`), in sites of twenty,
 and run one workload each. They enrol, twenty at a time, and get a first version, then
 a second one, which `edgectl deploy` follows. The fleet is listed and left alone for a
-while. Then the broker is killed, and at last the hub is restarted with its broker.
+while. Then the broker is killed, and at last the hub is restarted with its broker,
+and finds a day of figures of every device.
 
 A restart is over when every device is connected and the hub has heard of each since.
 `edgectl get deployments` is asked meanwhile, and the hub's figures include that.
@@ -29,8 +30,9 @@ from pathlib import Path
 from edge.ctl.fleet.fleet import Fleet, open_fleet
 from edge.documents import Voucher
 from edge.sealing import SigningKey
+from hub.telemetry import keeping
 from tests.bench import measure, plan, usage
-from tests.bench.hub import AT_EACH_SITE
+from tests.bench.hub import AT_EACH_SITE, remember
 from tests.bench.measure import BenchFailed, Figure, Report, Target
 from tests.bench.scale_devices import Device
 from tests.support import builders as a
@@ -187,6 +189,7 @@ def _played(devices: int, idle_for: float) -> list[Figure]:
         meter.note("database a device", size / devices, "B")
         _restart(meter, "broker killed", lambda: _kill_broker(meter))
         site.stop()
+        remember(site.state / keeping.FOLDER, devices, time.time(), ("", "web/web"))
         _restart(meter, "hub restarted", site.start)
     return [
         Figure(what=what, who=str(devices), unit=unit, values=tuple(values))
