@@ -132,7 +132,7 @@ def test_a_deploy_ends_when_all_are_healthy(story):
     story.ec("deploy", story.manifest("web", replicas=3))
     rows = story.rows("ps")
     keys = "deployment workload replica revision node site state healthy address since"
-    assert [" ".join(row) for row in rows] == [f"{keys} reason job"] * 3
+    assert [" ".join(row) for row in rows] == [keys] * 3
     assert {(row["healthy"], row["revision"]) for row in rows} == {(True, 1)}
 
 

@@ -141,6 +141,13 @@ def test_an_operator_chooses_the_device(lab: Lab) -> None:
     solo = SHOP.replace("shop", "solo").replace("808", "809").replace('"a"', '"b"')
     (free,) = set(B) - {only(lab, B, BROKER_PORT)}
     file = lab.manifest("solo", solo)
+    wait(
+        lambda: (
+            set(B)
+            <= {e["name"] for e in lab.rows("get", "nodes") if e["state"] == "ready"}
+        ),
+        "site b is back at the broker",
+    )
     lab.edgectl("deploy", file, "--on", free, "--yes")
     found = {r["replica"]: r["node"] for r in lab.rows("ps", "solo")}
     assert found == {"db.1": free, "web.1": free}

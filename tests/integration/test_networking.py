@@ -267,7 +267,7 @@ def test_emptied_rules_are_back_at_once(fleet):
 
 
 SLIPPING = """
-import socket, sys, time
+import pathlib, socket, sys, time
 while True:  # until nobody is there to refuse it
     try:
         through = socket.create_connection((sys.argv[1], 80), 1)
@@ -275,6 +275,10 @@ while True:  # until nobody is there to refuse it
     except OSError:
         pass
 print("through", flush=True)
+mark = pathlib.Path(f"{sys.argv[0]}.{sys.argv[1]}")
+mark.touch()
+while mark.exists():  # until the rules are left alone
+    time.sleep(0.1)
 time.sleep(2)
 try:
     through.sendall(b"GET / HTTP/1.0\\r\\n\\r\\n")
@@ -295,9 +299,14 @@ def test_who_slipped_through_is_thrown_out(fleet):
         place = f"reports/weekly@{near}"
         commands = [f"{sys.executable} {script} {address}" for address in own]
         trying = [pool.submit(fleet.inside, near, place, each) for each in commands]
-        while not all(each.done() for each in trying):
+        marks = [script.with_name(f"{script.name}.{address}") for address in own]
+        while not all(
+            m.exists() or t.done() for m, t in zip(marks, trying, strict=True)
+        ):
             lab.run(near, "nft flush ruleset")
             time.sleep(0.5)
+        for each in marks:
+            each.unlink(missing_ok=True)
     assert [each.result().split() for each in trying] == [["through", "ended"]] * 2
 
 
