@@ -12,6 +12,7 @@ from tests.support.labs import Lab, wait
 
 EXAMPLES = Path(__file__).parents[2] / "docs/examples"
 BUSYBOX, MOSQUITTO = "library/busybox:1.37", "library/eclipse-mosquitto:2"
+APPLETS = ("sh", "httpd", "sleep", "date", "cp", "ls", "gzip", "zcat", "cat", "wget")
 
 
 @pytest.fixture(scope="module")
@@ -21,7 +22,8 @@ def lab(tmp_path_factory) -> Iterator[Lab]:
         box = tmp_path_factory.mktemp("busybox")
         (box / "bin").mkdir()
         fill(box, "busybox")
-        for name in ("sh", "httpd", "sleep", "date", "cp", "ls", "gzip", "zcat", "cat"):
+        (box / "tmp").mkdir(exist_ok=True)
+        for name in APPLETS:
             (box / "bin" / name).symlink_to(shutil.which("busybox"))
         made.lab("image", str(box), BUSYBOX, "--command=sh")
         broker = tmp_path_factory.mktemp("mosquitto")
@@ -70,6 +72,13 @@ def test_production_gets_what_worked_in_staging(lab: Lab, tmp_path: Path) -> Non
     lab.edgectl("apply", "production", "--exit-code", code=0)
     for name in ("menu-staging", "menu"):
         lab.edgectl("delete", name)
+
+
+def test_a_caller_is_greeted_by_name(lab: Lab) -> None:
+    """Its log has the answer."""
+    deploy(lab, "by-name")
+    wait(lambda: "hello from n" in lab.edgectl("logs", "caller").stdout, "it", every=2)
+    lab.edgectl("delete", "hello")
 
 
 def test_notes_are_copied_at_night_and_when_somebody_asks(lab: Lab) -> None:
