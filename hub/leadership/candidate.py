@@ -116,6 +116,7 @@ class Candidate:
                     state = await asyncio.to_thread(self._begin, store, along)
                     receiving.cancel()
                     await asyncio.wait({receiving})
+                    handing.is_at_door = False
                     return await self.lead(
                         Mandate(
                             store=store, state=state, listening=listening, pulse=pulse

@@ -31,6 +31,8 @@ class Handing:
     def __init__(self, pulse: Pulse, own: str, say: Callable[[str], None]) -> None:
         self._say = say
         self._missed = ""
+        self.is_at_door = True
+        """Whether it takes this hub's callers, and so would take its own offers."""
         self._pulse = pulse
         self._own = own
         self._shares = Shares(all_max=CROWD.open_max, each_max=CROWD.address_max)
@@ -86,7 +88,7 @@ class Handing:
 
     async def _offer(self, said: bytes) -> Line | None:
         """Return a connection that the leader took for a caller's, None for not now."""
-        if not self._leader:
+        if not self._leader or (self.is_at_door and self._pulse.has_lock):
             return None
         at, there = settings.place(self._leader, settings.API_PORT), None
         with suppress(OSError):
