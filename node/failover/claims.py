@@ -52,16 +52,19 @@ class Claim(Struct, frozen=True, kw_only=True):
 
 
 def encode(claim: Claim) -> bytes:
-    """Return the body of the rumour."""
-    body = _Body(
+    """Return the body of the rumour.
+
+    The first release reads no claim with ``ended``, and would take the slot for free.
+    Only jobs have it, which that release does not run.
+    """
+    body = (
         claim.term,
         claim.version,
         RANK[claim.state],
         claim.is_healthy,
         float(round(claim.running_for, 1)),
-        claim.ended,
     )
-    return msgspec.msgpack.encode(body)
+    return msgspec.msgpack.encode((*body, claim.ended) if claim.ended else body)
 
 
 def decode(device: str, slot: str, body: bytes) -> Claim | None:

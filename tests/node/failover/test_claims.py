@@ -21,8 +21,19 @@ def test_claim_comes_back_from_the_wire() -> None:
     assert len(body) <= claims.CLAIM_MAX
 
 
+def test_claim_to_a_service_is_what_the_first_release_reads() -> None:
+    """It refuses a sixth item, and takes over from a holder that seems silent."""
+    assert msgspec.msgpack.decode(claims.encode(CLAIM)) == [3, 2, 2, False, 0.0]
+
+
+def test_what_a_newer_neighbour_adds_is_passed_over() -> None:
+    """Its claim counts all the same."""
+    body = msgspec.msgpack.encode([3, 2, 2, False, 0.0, 0, {"new": True}])
+    assert claims.decode("d-a", "web/web.1", body) == CLAIM
+
+
 def test_a_job_says_what_is_over() -> None:
-    """Neighbours of an earlier release pass over that, and theirs is read as ever."""
+    """A claim without that is read as ever."""
     ended = replace(CLAIM, ended=1_797_941_580)
     body = claims.encode(ended)
     assert claims.decode("d-a", "web/web.1", body) == ended
