@@ -307,9 +307,10 @@ def _replace(
     if not rows:
         return
     (key,) = table.primary_key.columns
+    taken = [*map(_without_nul, rows)]
     same = sa.delete(table).where(key == sa.bindparam("old"))
-    connection.execute(same, [{"old": row[key.name]} for row in rows])
-    connection.execute(sa.insert(table), list(rows))
+    connection.execute(same, [{"old": row[key.name]} for row in taken])
+    connection.execute(sa.insert(table), taken)
 
 
 def _placement_rows(batch: Batch) -> list[dict[str, object]]:
@@ -387,7 +388,7 @@ def _write_events(connection: Connection, events: Sequence[Event]) -> None:
 
 
 def _without_nul(row: Mapping[str, object]) -> dict[str, object]:
-    """Return a row that PostgreSQL takes: events repeat what strangers said."""
+    """Return a row that PostgreSQL takes: some repeat what strangers said."""
     return {
         key: each.replace("\0", "\N{REPLACEMENT CHARACTER}")
         if isinstance(each, str)

@@ -383,3 +383,13 @@ def test_reports_that_rollouts_send_on_survive(store: Opens) -> None:
     with opened.engine.transaction("write") as raw:
         raw.execute(sa.update(tables.EVIDENCE).values(proofs=b"?"))
     assert store().evidence() == {}
+
+
+def test_odd_words_of_one_device_keep_no_report_from_the_disk(store: Opens) -> None:
+    """A device names its own starts, and PostgreSQL refuses text with a NUL."""
+    rows = tuple(
+        ReportRow(device=device, envelope=b"{}", facts=b"", instances=(word,), at=1.0)
+        for device, word in (("d-a", "a\0b"), ("d-b", "plain"))
+    )
+    store().commit(Batch(reports=rows))
+    assert [each.device for each in store().reports()] == ["d-a", "d-b"]
