@@ -383,8 +383,11 @@ def _write_events(connection: Connection, events: Sequence[Event]) -> None:
         {key: v for key, v in structs.asdict(e).items() if key != "id"} for e in events
     ]
     connection.execute(sa.insert(EVENTS), [*map(_without_nul, rows)])
-    newest = connection.execute(sa.select(sa.func.max(EVENTS.c.id))).scalar() or 0
-    connection.execute(sa.delete(EVENTS).where(EVENTS.c.id <= newest - EVENTS_MAX))
+    # Rows are counted, not numbers: PostgreSQL uses those up for writes that fail.
+    newest = sa.select(EVENTS.c.id).order_by(EVENTS.c.id.desc())
+    too_old = connection.execute(newest.offset(EVENTS_MAX).limit(1)).scalar()
+    if too_old is not None:
+        connection.execute(sa.delete(EVENTS).where(EVENTS.c.id <= too_old))
 
 
 def _without_nul(row: Mapping[str, object]) -> dict[str, object]:

@@ -172,6 +172,18 @@ def test_events_are_bounded_and_numbered(store: Opens) -> None:
     assert [each.text for each in opened.events(0, 1)] == [many[5].text]
 
 
+def test_numbers_that_were_used_up_cost_no_events(store: Opens) -> None:
+    """A full PostgreSQL uses some at each try, and the hub tries every second."""
+    opened, event = store(), Event(at=1.0, kind="k", subject="", text="")
+    opened.commit(Batch(events=(event, event)))
+    with opened.engine.transaction("write") as raw:
+        second = tables.EVENTS.c.id == 2
+        raw.execute(sa.update(tables.EVENTS).where(second).values(id=2 * EVENTS_MAX))
+        opened.engine.count_on(raw, tables.EVENTS)
+    opened.commit(Batch(events=(event,)))
+    assert len(opened.events(0, 9)) == 3
+
+
 def test_an_event_keeps_all_its_parts(store: Opens) -> None:
     """Whatever `Event` has, the table has a column for."""
     opened = store()
