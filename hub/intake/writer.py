@@ -1,7 +1,8 @@
 """The hub's one writer: judge, decide, commit, and only then believe it is so.
 
 - Everything that changes what counts goes through `_writing`, one at a time. If the
-  commit fails, memory is thrown away and read from the database again.
+  commit fails, memory is thrown away and read from the database again. That takes a
+  large fleet seconds, so the next changes are refused untried for a while.
 - The documents of a request and what is decided because of them are one transaction,
   so a hub that loses power finds either both or neither.
 - What devices say over MQTT is believed at once and written within a second: a device
@@ -20,7 +21,7 @@ from edge import envelope
 from edge.api.alerts import Alerts
 from edge.api.hub import HubRow, Result
 from edge.documents import Assignment, Document, Plan
-from edge.errors import ConfigError, TrustError, WireError
+from edge.errors import ConfigError, StoreError, TrustError, WireError
 from edge.events.parts import Parts
 from edge.mqtt.events import Message
 from edge.trust import Accepted, Refused, hubkeys
@@ -54,6 +55,8 @@ from hub.telemetry.cost import Traffic
 from hub.telemetry.history import History
 
 Clock = Callable[[], float]
+REST = 4.0
+"""Times as long as reading the database took, from a failed change to the next try."""
 
 
 class Answer(Struct, frozen=True, kw_only=True):
@@ -94,6 +97,9 @@ class Desk:
         )
         self._lock = asyncio.Lock()
         self._is_stale = True
+        self._read_for = 0.0
+        self._failed: tuple[float, str] | None = None
+        """When the last change could not be written, and why."""
         self._meta: dict[str, str] = {}
         self._news: list[News] = []
         """What the decision that is being written changes; told when it is written."""
@@ -244,14 +250,21 @@ class Desk:
     async def _writing(self) -> AsyncIterator[None]:
         """Take a turn that changes memory before it is written."""
         async with self._turn():
+            if self._failed:
+                at, why = self._failed
+                if 0 <= self.clock() - at < REST * self._read_for:
+                    raise StoreError(why)
             try:
                 yield
-            except BaseException:
+            except BaseException as error:
                 self._is_stale, self._news = True, []
+                if isinstance(error, StoreError):
+                    self._failed = self.clock(), str(error)
                 raise
 
     async def _read(self) -> None:
         """Make memory anew from the database, and what is not written yet."""
+        began = self.clock()
         disk = await self.archive.read()
         reports = {row.device: row for row in disk.reports} | self.backlog.reports
         before = self.state
@@ -276,7 +289,7 @@ class Desk:
         self.state.recovery = before.recovery
         self.state.beats = before.beats
         self._meta = dict(disk.meta)
-        self._is_stale = False
+        self._is_stale, self._read_for = False, self.clock() - began
         # Rollouts are not in memory before they are looked at again.
         self.agenda.to_decide.set()
 

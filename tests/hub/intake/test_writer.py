@@ -174,6 +174,35 @@ async def test_a_disk_that_is_full_changes_nothing(folder: Path) -> None:
         assert kinds.index("placed") > kinds.index("accepted")
 
 
+async def test_a_disk_that_stays_full_leaves_time_for_other_things(
+    folder: Path,
+) -> None:
+    """Each failed change has the fleet read anew, and the loops try each second."""
+    async with desks.open_desk(folder) as desk:
+        await desks.founded(desk, N1)
+        store = desk.archive._store  # noqa: SLF001 - the disk is what fails
+        commit, documents, reads = store.commit, store.documents, []
+
+        def full(_: Batch) -> None:
+            raise StoreError("the disk is full")
+
+        def slowly():
+            desk.clock.now += 10
+            reads.append(desk.clock.now)
+            return documents()
+
+        store.commit, store.documents = full, slowly
+        ends_at = desk.clock.now + 200
+        while desk.clock.now < ends_at:
+            with pytest.raises(StoreError, match="the disk is full"):
+                await desk.beacon()
+            desk.clock.now += 1
+        assert len(reads) == 5
+        store.commit = commit
+        desk.clock.now += 40
+        assert (await desks.post(desk, signed(builders.deployment()))).status == 200
+
+
 async def test_after_a_disk_that_was_full_rollouts_are_looked_at_again(
     folder: Path,
 ) -> None:
