@@ -23,6 +23,7 @@ API_PORT, BROKER_PORT, RELAY_PORT = 8443, 8883, 8500
 DAY = 24 * 3600.0
 LOOPBACK = ("localhost", "127.0.0.1")
 EVERY_IPV4, EVERY_IPV6 = "0.0.0.0", "::"  # noqa: S104 - compared, not bound
+SERVERS = ("postgresql://", "postgres://")
 EVERYWHERE = frozenset({"", EVERY_IPV4})
 OFF = "off"
 YES = frozenset({"true", "yes", "1", "on"})
@@ -188,17 +189,22 @@ def place_of(url: str) -> Place:
     return Place(host=parts.hostname or "", port=parts.port or BROKER_PORT)
 
 
-def database(text: str, source: str) -> str:
-    """Return the address of a database, "" for SQLite; raise `ConfigError`."""
-    if text in {"", "sqlite"}:
+def database(text: object, source: str) -> str:
+    """Return the address of a database, "" for SQLite; raise `ConfigError`.
+
+    What is refused is not repeated: nobody can tell where the password in it is.
+    """
+    if text in ("", "sqlite"):
         return ""
-    if not text.startswith(("postgresql://", "postgres://")) or not text.isprintable():
+    if not isinstance(text, str) or not text.startswith(SERVERS):
         advice = "write postgresql://USER@HOST/NAME, or sqlite"
-        raise bad("database", without_password(text), source, advice)
-    if text.partition("?")[0].count("@") > 1 or re.search(r"://[^@?]*/[^?]*@", text):
-        advice = "in a password write %40 for @ and %2F for /"
-        raise bad("database", without_password(text), source, advice)
-    return text
+    elif not text.isprintable():
+        advice = "take the line end or control character out of it"
+    elif text.partition("?")[0].count("@") > 1 or re.search(r"://[^@?]*/[^?]*@", text):
+        advice = "in user and password write %40 for @ and %2F for /"
+    else:
+        return text
+    raise ConfigError(f"cannot use the database in {source}: {advice}")
 
 
 def without_password(url: str) -> str:
@@ -239,6 +245,8 @@ def _value(key: str, value: object, source: str) -> object:
             return Path(str(value)).absolute()
         case "mosquitto" | "hosts":
             return _words(key, value, source)
+        case "database":
+            return database(value, source)
         case "announce":
             return _flag(value, source)
         case "certificate_days":
@@ -249,8 +257,6 @@ def _value(key: str, value: object, source: str) -> object:
 
 
 def _text(key: str, value: str, source: str) -> str:
-    if key == "database":
-        return database(value, source)
     if key in {"url", "broker", "dashboard"}:
         return _url(key, value, source)
     if value != OFF or key != "relay":

@@ -173,3 +173,21 @@ def test_what_is_written_is_read_back(tmp_path: Path) -> None:
     text = settings.render(chosen)
     assert load(tmp_path, text) == chosen
     assert settings.render(Settings()) == ""
+
+
+@pytest.mark.parametrize(
+    "value",
+    [
+        '"postgresql://tutti:s3cret@db/t\\n"',
+        '["postgresql://tutti:s3cret@db/t"]',
+        '"postgresql://tutti@srv:s3cret@db/t"',
+        '"postgresql:/tutti:s3cret@db/t"',
+        '"tutti:s3cret@db/t"',
+        '"host=db password = s3cret"',
+    ],
+)
+def test_a_refused_database_is_not_repeated(tmp_path: Path, value: str) -> None:
+    """The sentence goes to the journal, and the password would go with it."""
+    with pytest.raises(ConfigError, match=r"the database in .*hub\.toml") as refused:
+        load(tmp_path, f"database = {value}")
+    assert "s3cret" not in str(refused.value)
