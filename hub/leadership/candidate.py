@@ -103,9 +103,10 @@ class Candidate:
             along = Along(store, self._check(store))
             own = _own_address(api.host, shared.own_address)
             with server.bind(api.host, api.port) as listening:
-                shared.sit_down(f"{settings.bracketed(own)}:{api.port}")
+                seat = f"{settings.bracketed(own)}:{api.port}"
+                shared.sit_down(seat)
                 pulse = Pulse(shared)
-                handing = Handing(pulse, own, self.say)
+                handing = Handing(pulse, seat, self.say)
                 async with _beside() as tasks:
                     tasks.create_task(pulse.run())
                     tasks.create_task(handing.watch())

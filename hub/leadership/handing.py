@@ -26,15 +26,16 @@ CROWD = Crowd()
 
 
 class Handing:
-    """The callers of one follower; the leader knows it by the address ``own``."""
+    """The callers of one follower; other hubs know it by the address ``seat``."""
 
-    def __init__(self, pulse: Pulse, own: str, say: Callable[[str], None]) -> None:
+    def __init__(self, pulse: Pulse, seat: str, say: Callable[[str], None]) -> None:
         self._say = say
         self._missed = ""
         self.is_at_door = True
         """Whether it takes this hub's callers, and so would take its own offers."""
         self._pulse = pulse
-        self._own = own
+        self._seat = seat
+        self._own = settings.place(seat, settings.API_PORT).host
         self._shares = Shares(all_max=CROWD.open_max, each_max=CROWD.address_max)
         self._open: set[asyncio.StreamWriter] = set()
         self._leader = ""
@@ -88,7 +89,8 @@ class Handing:
 
     async def _offer(self, said: bytes) -> Line | None:
         """Return a connection that the leader took for a caller's, None for not now."""
-        if not self._leader or (self.is_at_door and self._pulse.has_lock):
+        # That address may also be of our last life, whose connection has not ended.
+        if not self._leader or (self.is_at_door and self._leader == self._seat):
             return None
         at, there = settings.place(self._leader, settings.API_PORT), None
         with suppress(OSError):

@@ -1,8 +1,13 @@
 """Two hubs at one PostgreSQL; test_hubs_lab.py has them with devices and cables."""
 
 import signal
+import socket
+import time
+from contextlib import closing
+from pathlib import Path
 from random import Random
 
+from hub.store.engines.postgres import Postgres
 from tests.support import hubs, real_hub, two_hubs
 from tests.support.real_hub import RealHub
 
@@ -35,3 +40,23 @@ def test_leaders_die_and_nothing_that_they_accepted_is_lost(tmp_path, postgresql
     for each in (a, b):
         said = (each.site.folder / "hub.log").read_text()
         assert "Traceback" not in said, said
+
+
+def test_a_hub_hands_nobody_on_to_its_last_life(tmp_path, postgresql):
+    """Whose connection may still hold the lock: each offer would be a new caller."""
+    url = postgresql.fresh()
+    with real_hub.real_hub(tmp_path) as hub:
+        hub.adopt()
+        hub.site.stop()
+        assert real_hub.run(hub, "move-database", url)[0] == 0
+        with closing(Postgres(url, tmp_path / "pgpass")) as last_life:
+            last_life.sit_down(f"127.0.0.1:{hub.site.port}")
+            assert last_life.lock()
+            hub.site.start()
+            log = hub.site.folder / "hub.log"
+            hub.until("it follows", lambda: "follows" in log.read_text())
+            files = Path(f"/proc/{hub.site.process.pid}/fd")
+            with socket.create_connection(("127.0.0.1", hub.site.port)):
+                time.sleep(0.5)  # what must not happen took thousands by then
+                assert len(list(files.iterdir())) < 50
+        hub.log_in()
