@@ -8,14 +8,17 @@ import re
 import secrets
 import sys
 import time
-from collections.abc import Sequence
-from contextlib import closing
-from typing import Any
+from collections.abc import Iterator, Sequence
+from contextlib import closing, contextmanager
+from typing import TYPE_CHECKING, Any
 
 from edge.errors import ConfigError, EdgeError
 from hub import settings
 from hub.settings import FILE, Settings
 from hub.usage import FLAGS, parser
+
+if TYPE_CHECKING:
+    from hub.store.database import Store
 
 FAILURE, NOT_FOUND = 1, 3
 CODE_BYTES = 15  # 120 bits: nobody guesses it
@@ -128,12 +131,11 @@ def _run(_options: argparse.Namespace, chosen: Settings) -> int:
 def _status(options: argparse.Namespace, chosen: Settings) -> int:
     from hub.intake import adoption
     from hub.keys import identity
-    from hub.store import opening
     from hub.store.state import FLEET
 
     if not identity.exists(chosen.state):
         return _nothing(chosen)
-    with closing(opening.store(chosen, writes=False)) as store:
+    with _reading(chosen) as store:
         meta = store.meta()
     me = identity.load(chosen.state)
     word = _word(chosen, identity.fingerprint(me), meta.get(adoption.CODE, ""))
@@ -173,12 +175,10 @@ def _broker(options: argparse.Namespace, chosen: Settings) -> int:
     """Write certificate, revocation list and rules for a broker."""
     from hub.broker import export
     from hub.keys import identity
-    from hub.store import opening
 
     if not identity.exists(chosen.state):
         return _nothing(chosen)
-    store = opening.store(chosen)
-    try:
+    with _reading(chosen) as store:
         me = identity.load(chosen.state)
         at = settings.place_of(chosen.broker_url)
         hosts = tuple(options.host or (at.host,))
@@ -186,8 +186,6 @@ def _broker(options: argparse.Namespace, chosen: Settings) -> int:
             folder=options.folder, hosts=hosts, port=at.port, product=options.kind
         )
         written = export.broker(me, store, wish, time.time())
-    finally:
-        store.close()
     print(export.write(options.folder, written), file=sys.stderr)
     return 0
 
@@ -196,12 +194,11 @@ def _test_alert(options: argparse.Namespace, chosen: Settings) -> int:
     """Tell everybody something harmless; the hub may run meanwhile."""
     from hub.alerts.telling import delivery, ways
     from hub.keys import identity
-    from hub.store import opening
     from hub.store.state import FLEET
 
     if not identity.exists(chosen.state):
         return _nothing(chosen)
-    with closing(opening.store(chosen)) as store:
+    with _reading(chosen) as store:
         fleet = store.meta().get(FLEET, "")
     found = delivery.rehearse(chosen.state, fleet, time.time())
     if options.o == "json":
@@ -295,6 +292,19 @@ def _pass_on(options: argparse.Namespace, chosen: Settings) -> int:
     print(f"hands connections on to {options.address}", file=sys.stderr)
     asyncio.run(daemon.pass_on(chosen, options.address))
     return 0
+
+
+@contextmanager
+def _reading(chosen: Settings) -> Iterator["Store"]:
+    """Give the hub's database, also a read-only one; never that of another hub."""
+    from hub.store import opening
+
+    with closing(opening.store(chosen, writes=False)) as store:
+        if chosen.database:
+            from hub.leadership import candidate
+
+            candidate.check_own(store, chosen)
+        yield store
 
 
 def _is_running(chosen: Settings) -> bool:

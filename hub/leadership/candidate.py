@@ -14,7 +14,7 @@ from contextlib import asynccontextmanager, closing
 from dataclasses import dataclass
 from ipaddress import ip_address
 
-from edge.errors import StoreAway
+from edge.errors import ConfigError, StoreAway
 from edge.trust import hubkeys
 from hub import settings
 from hub.api import server
@@ -152,17 +152,22 @@ class Candidate:
     def _check(self, store: Store) -> str:
         """Return the hub's key; raise `StoreError` for another one's database."""
         store.is_current()
-        key, meta = identity.load(self.chosen.state).key.public, store.meta()
-        if brought := meta.get(adoption.KEYS):  # it may have taken them up already
-            is_taken = hubkeys.parse(brought).public == key
-            meta |= {opening.OWNER: key} if is_taken else {}
-        opening.check_own(store.engine.name, meta, key)
-        return key
+        return check_own(store, self.chosen)
 
     def _tell(self, text: str) -> None:
         if text != self._said:
             self.say(text)
         self._said = text
+
+
+def check_own(store: Store, chosen: Settings) -> str:
+    """Return the hub's key; raise `StoreError` unless a shared database is its own."""
+    key, meta = identity.load(chosen.state).key.public, store.meta()
+    if brought := meta.get(adoption.KEYS):  # it may have taken them up already
+        is_taken = hubkeys.parse(brought).public == key
+        meta |= {opening.OWNER: key} if is_taken else {}
+    opening.check_own(store.engine.name, meta, key)
+    return key
 
 
 class _OverError(Exception):
@@ -183,7 +188,11 @@ async def _beside() -> AsyncIterator[asyncio.TaskGroup]:
 def _own_address(listens: str, towards_database: str) -> str:
     """Return where other hubs reach this one; in IPv4 if there is any, as they do."""
     if listens not in EVERYWHERE:
-        return proxy.plain(str(socket.getaddrinfo(listens, None)[0][4][0]))
+        try:
+            return proxy.plain(str(socket.getaddrinfo(listens, None)[0][4][0]))
+        except (OSError, UnicodeError) as error:
+            advice = "write an address of this machine as `listen`"
+            raise ConfigError(f"cannot listen on {listens!r}; {advice}") from error
     found = [*addresses.reachable(netlink.machine())]
     if towards_database and not ip_address(towards_database).is_loopback:
         found.insert(0, proxy.plain(towards_database))

@@ -5,15 +5,18 @@ does not go on there; last ``hub.toml``. Wherever a power cut ends that, the sam
 command does all of it again. Nothing of the old database is removed.
 """
 
-from contextlib import closing
+from collections.abc import Iterator
+from contextlib import ExitStack, closing, contextmanager
 from dataclasses import replace
+from pathlib import Path
 
 from edge import files
-from edge.errors import ConfigError, StoreError
+from edge.errors import ConfigError, StoreAway, StoreError
 from edge.settings import FILE_MAX
 from hub import settings
 from hub.settings import FILE, Settings
 from hub.store import opening
+from hub.store.database import Store
 from hub.store.opening import COPY, DATABASE, LEFT, LIVE, OWNER, STANDING
 from hub.store.records import Batch
 
@@ -31,7 +34,7 @@ def move(chosen: Settings, target: str, key: str) -> str:
         closing(opening.store(chosen)) as old,
         old.engine.alone(),
         closing(opening.store(replace(chosen, database=target))) as new,
-        new.engine.alone(),
+        _alone(new, old, path),
     ):
         if chosen.database:
             opening.check_own(old.engine.name, old.meta() | {STANDING: LIVE}, key)
@@ -41,6 +44,21 @@ def move(chosen: Settings, target: str, key: str) -> str:
         files.write(path, text)
         new.commit(Batch(meta={STANDING: LIVE}))
         return old.engine.name
+
+
+@contextmanager
+def _alone(new: Store, old: Store, path: Path) -> Iterator[None]:
+    """Keep hubs from the new database; whoever has its lock may be ourselves."""
+    with ExitStack() as held:
+        try:
+            held.enter_context(new.engine.alone())
+        except StoreAway as error:
+            if new.engine.name != old.engine.name:
+                raise
+            problem = f"cannot move the fleet to {new.engine.name}: it is there already"
+            advice = f"for another password or options, edit {path}"
+            raise ConfigError(f"{problem}; {advice}") from error
+        yield
 
 
 def _naming(chosen: Settings, target: str) -> bytes:

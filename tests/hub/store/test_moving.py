@@ -112,7 +112,8 @@ def test_hubs_with_other_keys_share_no_database(hub, edge_hub, postgresql) -> No
     edge_hub(other, "init", *there)
     before = content(other)
     edge_hub(hub, "backup", file)
-    assert "other keys" in edge_hub(hub, "run", *there, code=1)
+    for words in (("run",), ("status",), ("test-alert",), ("broker", hub / "rules")):
+        assert "other keys" in edge_hub(hub, *words, *there, code=1)
     assert "other keys" in edge_hub(hub / "b", "restore", file, *there, code=1)
     assert "holds a hub" in edge_hub(hub, "move-database", url, code=1)
     assert "holds a hub" in edge_hub(hub / "c", "init", *there, code=1)
@@ -131,3 +132,11 @@ def test_a_backup_fills_only_an_empty_database(hub, edge_hub, postgresql) -> Non
     for name, target in (("a", postgresql.fresh()), ("b", "sqlite")):
         edge_hub(hub / name, "restore", file, "--database", target)
         assert content(hub / name) == before
+
+
+def test_wrong_words_about_a_server_get_a_sentence(hub, edge_hub, postgresql) -> None:
+    """TLS is switched on in hub.toml, and other hubs need an address to come to."""
+    url = postgresql.fresh()
+    edge_hub(hub, "move-database", url)
+    assert "edit" in edge_hub(hub, "move-database", f"{url}?sslmode=prefer", code=1)
+    assert "cannot listen on 'a..b'" in edge_hub(hub, "run", "--listen=a..b", code=1)
