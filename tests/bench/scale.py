@@ -14,7 +14,6 @@ Memory is what is resident. Bytes are those of MQTT in both directions, without 
 """
 
 import argparse
-import asyncio
 import gc
 import os
 import resource
@@ -23,19 +22,15 @@ import tempfile
 import time
 from collections import Counter
 from collections.abc import Callable, Iterator
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from pathlib import Path
 
-from edge.ctl.fleet.fleet import Fleet, open_fleet
-from edge.documents import Voucher
-from edge.sealing import SigningKey
+from edge.ctl.fleet.fleet import open_fleet
 from hub.telemetry import keeping
 from tests.bench import measure, plan, usage
 from tests.bench.hub import AT_EACH_SITE, remember
 from tests.bench.measure import BenchFailed, Figure, Report, Target
-from tests.bench.scale_devices import Device
-from tests.support import builders as a
+from tests.bench.scale_devices import Crowd
 from tests.support import hubs, puppets, registries
 from tests.support.hubs import Site
 from tests.support.puppets import Stage
@@ -50,11 +45,11 @@ AT_MOST = {
     "fleet page, clock": 1.0,
     "broker killed, clock": 240.0,
 }
-ROUNDS, HANDSHAKES = 3, 64
+ROUNDS = 3
 WITHIN, ASK_EVERY, LOOK_EVERY = 600.0, 5.0, 1.0
 BUSY = 0.6
 """Of a core: a hub that takes more is still working something off."""
-MEGA, HOUR = 1e6, 3600.0
+MEGA = 1e6
 MANIFEST = """
 name = "web"
 
@@ -199,36 +194,10 @@ def _played(devices: int, idle_for: float) -> list[Figure]:
 
 def _enrol(meter: Meter, stage: Stage) -> None:
     """Let all devices join, until each knows its whole site."""
-    key = SigningKey(a.seed("join"))
-    sites = Counter(each // AT_EACH_SITE for each in range(meter.devices))
-    with open_fleet() as opened:
-        vouchers = [_voucher(opened, f"s{each}", key) for each in sites]
-        opened.submit(*vouchers)
-    all_of = [Device(f"n{e}", opened.trust, meter.tally) for e in range(meter.devices)]
-    theirs = (vouchers[each] for each in sites.elements())
-    turns = asyncio.Semaphore(HANDSHAKES)
-    pairs = sum(size * (size - 1) for size in sites.values())
-    with meter.work("enrolment"), ThreadPoolExecutor(AT_EACH_SITE) as pool:
-        ways = pool.map(lambda each, voucher: each.enrol(voucher, key), all_of, theirs)
-        for device, settings in zip(all_of, ways, strict=True):
-            stage.perform(device.run(settings, turns))
-        _until(
-            "sites are whole", lambda: sum(len(e.neighbours) for e in all_of) == pairs
-        )
-
-
-def _voucher(opened: Fleet, site: str, key: SigningKey) -> Voucher:
-    now = opened.now()
-    return Voucher(
-        fleet=opened.context.fleet,
-        id=f"v-{site}",
-        key=key.public,
-        site=site,
-        uses=AT_EACH_SITE,
-        opens_at=now - HOUR,
-        closes_at=now + 24 * HOUR,
-        issued_at=now,
-    )
+    crowd = Crowd(meter.devices, AT_EACH_SITE, meter.tally)
+    with meter.work("enrolment"):
+        crowd.join(stage)
+        _until("sites are whole", crowd.is_whole)
 
 
 def _deploy(meter: Meter, what: str, image: str) -> None:

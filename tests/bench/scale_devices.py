@@ -8,14 +8,17 @@ puppet it checks no signature, and what it is assigned is healthy in its next re
 import asyncio
 import time
 from collections import Counter
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from functools import lru_cache
+from itertools import repeat
 from random import Random
 from urllib.parse import urlsplit
 
 import msgspec
 
 from edge import documents, envelope, tls, topics
+from edge.ctl.fleet.fleet import Fleet, open_fleet
 from edge.documents import (
     Assignment,
     Document,
@@ -39,10 +42,13 @@ from tests.bench.hub import PACE
 from tests.bench.measure import BenchFailed
 from tests.bench.scale_line import Line
 from tests.support import builders as a
+from tests.support.puppets import Stage
 
 REPORT_AFTER = 0.05
 """Seconds in which news are gathered for one report."""
 TRIES = 5
+ENROLMENTS, HANDSHAKES = 20, 64  # at once
+HOUR = 3600.0
 ANYBODY = tls.unverified_context()
 READS = schemas.said(schemas.newest())
 RNG = Random(1)
@@ -165,6 +171,45 @@ class Device:
             topic = messages.topic(self._fleet, self._name, leaf)
             self._line.publish(topic, _figures(each, int(time.time())))
         self._later(PACE.telemetry_every, self._measure)
+
+
+class Crowd:
+    """Devices that have tokens of the current fleet, in sites of one size."""
+
+    def __init__(self, devices: int, at_each_site: int, tally: Counter[str]) -> None:
+        self._key = SigningKey(a.seed("join"))
+        self._sites = Counter(each // at_each_site for each in range(devices))
+        with open_fleet() as opened:
+            self._vouchers = [self._voucher(opened, each) for each in self._sites]
+            opened.submit(*self._vouchers)
+        self._devices = [Device(f"n{e}", opened.trust, tally) for e in range(devices)]
+
+    def join(self, stage: Stage) -> None:
+        """Have all enrol, and begin to connect."""
+        vouchers = (self._vouchers[each] for each in self._sites.elements())
+        turns = asyncio.Semaphore(HANDSHAKES)
+        with ThreadPoolExecutor(ENROLMENTS) as pool:
+            ways = pool.map(Device.enrol, self._devices, vouchers, repeat(self._key))
+            for device, settings in zip(self._devices, ways, strict=True):
+                stage.perform(device.run(settings, turns))
+
+    def is_whole(self) -> bool:
+        """Return whether each knows all others of its site."""
+        pairs = sum(size * (size - 1) for size in self._sites.values())
+        return sum(len(each.neighbours) for each in self._devices) == pairs
+
+    def _voucher(self, opened: Fleet, site: int) -> Voucher:
+        now = opened.now()
+        return Voucher(
+            fleet=opened.context.fleet,
+            id=f"v-s{site}",
+            key=self._key.public,
+            site=f"s{site}",
+            uses=self._sites[site],
+            opens_at=now - HOUR,
+            closes_at=now + 24 * HOUR,
+            issued_at=now,
+        )
 
 
 def _certified(url: str, member: bytes) -> bytes:

@@ -9,17 +9,27 @@ The deploy begins when the last device has its certificate, and ends with `edgec
 deploy`: every device runs its copy. Then every device has to know its whole site: hold
 a plan that names all the others, and everything that the plan rests on. The hub's work
 is counted until then.
+
+Before that the same is played with devices that check no signature
+(`tests.bench.scale_devices`), twenty enrolling at a time, as if each had a processor of
+its own. There the target is on the clock: from the first enrolment until all run.
 """
 
 import argparse
+import os
 import tempfile
 import time
-from dataclasses import dataclass
+from collections import Counter
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass, replace
 from pathlib import Path
 
+from edge.ctl.fleet.fleet import open_fleet
 from node.desired import site as site_papers
-from tests.bench import plan, usage
+from tests.bench import measure, plan, usage
 from tests.bench.measure import BenchFailed, Figure, Report, Target
+from tests.bench.scale_devices import Crowd
 from tests.support import hubs, puppets, registries
 from tests.support.hubs import Site
 from tests.support.puppets import Puppet, Stage
@@ -56,6 +66,24 @@ def options(parser: argparse.ArgumentParser) -> None:
 
 def measured(chosen: argparse.Namespace) -> Report:
     """Enrol a site, deploy to it, and wait until its plan is everywhere."""
+    clock = _with_light_devices(chosen.devices)
+    with _hub() as (site, stage, deploy):
+        join = plan.found(site, chosen.devices)
+        costs = [_cost(site)]
+        stage.has_plans = True
+        plan.enrol(stage, join, chosen.devices)
+        costs.append(_cost(site))
+        site.edgectl(*deploy)
+        costs.append(_cost(site))
+        lacking = _wait_planned(stage)
+        costs.append(_cost(site))
+        found = _report(stage, costs, _most_memory(_broker(site)), lacking)
+    return replace(found, targets=(clock, *found.targets))
+
+
+@contextmanager
+def _hub() -> Iterator[tuple[Site, Stage, tuple[str, ...]]]:
+    """Give a new hub, a stage for its devices, and the words of their first deploy."""
     with (
         tempfile.TemporaryDirectory(prefix="tb-") as folder,
         hubs.site(Path(folder)) as site,
@@ -63,18 +91,32 @@ def measured(chosen: argparse.Namespace) -> Report:
         puppets.stage() as stage,
     ):
         registry.image("web", "1")
-        join = plan.found(site, chosen.devices)
-        costs = [_cost(site)]
-        stage.has_plans = True
-        plan.enrol(stage, join, chosen.devices)
-        costs.append(_cost(site))
         path = site.folder / "web.toml"
         path.write_text(MANIFEST.format(image=f"{registry.name}/web:1"))
-        site.edgectl("deploy", str(path), "--yes", "--timeout", f"{WITHIN:.0f}s")
-        costs.append(_cost(site))
-        lacking = _wait_planned(stage)
-        costs.append(_cost(site))
-        return _report(stage, costs, _most_memory(_broker(site)), lacking)
+        yield site, stage, ("deploy", str(path), "--yes", f"--timeout={WITHIN:.0f}s")
+
+
+def _with_light_devices(devices: int) -> Target:
+    tally: Counter[str] = Counter()
+    with _hub() as (site, stage, deploy):
+        plan.found(site, 1)
+        os.environ["EDGE_HOME"] = str(site.home)
+        crowd = Crowd(devices, devices, tally)
+        began = time.monotonic()
+        crowd.join(stage)
+        site.until("all have reported", lambda: _reporting() == devices)
+        measure.progress(f"enrolled after {time.monotonic() - began:.1f} s")
+        site.edgectl(*deploy)
+        took = time.monotonic() - began
+        if tally["version 1"] != devices:
+            raise BenchFailed(f"edgectl deploy ended when {tally['version 1']} ran it")
+    what = f"{devices} light devices enrol, then the first deploy, clock"
+    return Target(what=what, value=took, at_most=WORK_MAX, unit="s")
+
+
+def _reporting() -> int:
+    with open_fleet() as opened:
+        return sum(each.reporting for each in opened.hub.nodes())
 
 
 def _wait_planned(stage: Stage) -> int:
