@@ -8,6 +8,7 @@ from pathlib import Path
 
 from edge.lab import state
 from edge.lab.engines import postgresql
+from edge.lab.engines.postgresql import ADMINISTRATOR
 from edge.lab.substrate import Substrate
 from tests.support import labs, postgres
 from tests.support.labs import Lab, wait
@@ -39,7 +40,11 @@ class HubsLab:
     def database(self) -> str:
         """Where an administrator finds it."""
         machine = self.machines.lab.machine("db")
-        return postgresql.url(machine.state, machine.address)
+        return postgresql.url(machine.state, machine.address, user=ADMINISTRATOR)
+
+    def address(self, machine: str) -> str:
+        """That of any machine."""
+        return self.machines.lab.machine(machine).address
 
     def manifest(self, name: str = "web", more: str = "") -> str:
         """Write a version that has other containers than the last one."""
@@ -56,7 +61,6 @@ class HubsLab:
 
     def both(self) -> list[str]:
         """Start hubs that ended, as systemd would; return leader and follower."""
-        names = {each.address: each.name for each in self.machines.lab.machines}
 
         def seated() -> list[str]:
             for each in HUBS:
@@ -64,7 +68,7 @@ class HubsLab:
                     self.lab.lab("start", each)
             rows = sorted(postgres.ask(self.database, WHO), key=lambda row: not row[1])
             is_whole = [has_lock for _, has_lock in rows] == [True, False]
-            return [names[str(address)] for address, _ in rows] if is_whole else []
+            return [self._name(str(at)) for at, _ in rows] if is_whole else []
 
         wait(lambda: postgres.answers(self.database), "the database")
         return wait(seated, "a leader and a follower", every=0.3)
@@ -72,6 +76,19 @@ class HubsLab:
     def containers(self, name: str) -> list[list[str]]:
         """Those of a deployment, on each device."""
         return [self.lab.containers(each, name) for each in NODES]
+
+    def peers(self, machine: str, port: int) -> list[str]:
+        """The machines to whose port a machine is connected."""
+        said = self.lab.run(machine, f"ss -Htn state established dport = :{port}")
+        found = (line.split()[-1].rpartition(":")[0] for line in said.splitlines())
+        return sorted({self._name(each) for each in found})
+
+    def said(self, machine: str, program: str = "edge-hub") -> str:
+        """All that a program wrote to its log."""
+        return self.machines.log_of(machine, program).read_text()
+
+    def _name(self, address: str) -> str:
+        return next(e.name for e in self.machines.lab.machines if e.address == address)
 
 
 @contextmanager

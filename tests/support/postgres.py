@@ -13,6 +13,7 @@ from typing import Any
 import psycopg
 
 from edge.lab.engines import postgresql
+from edge.lab.engines.postgresql import ADMINISTRATOR, USER
 from tests.support.hubs import free_port
 from tests.support.labs import wait
 
@@ -27,14 +28,14 @@ class Server:
     port: int
 
     def url(self, name: str = "postgres") -> str:
-        """Where a database is."""
-        return postgresql.url(self.folder, HERE, self.port, name)
+        """Where an administrator finds a database."""
+        return postgresql.url(self.folder, HERE, self.port, name, ADMINISTRATOR)
 
     def fresh(self, more: str = "") -> str:
-        """Make an empty database, and return where it is."""
+        """Make an empty database, and return where its plain owner finds it."""
         name = f"d{secrets.token_hex(6)}"
-        ask(self.url(), f"CREATE DATABASE {name} {more}")
-        return self.url(name)
+        ask(self.url(), f"CREATE DATABASE {name} OWNER {USER} {more}")
+        return postgresql.url(self.folder, HERE, self.port, name)
 
 
 def ask(url: str, *statements: str) -> list[tuple[Any, ...]]:

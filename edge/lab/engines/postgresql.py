@@ -1,4 +1,7 @@
-"""Debian's PostgreSQL in a folder of its own, as one process in the foreground."""
+"""Debian's PostgreSQL in a folder of its own, as one process in the foreground.
+
+Hubs come as a plain user who owns one database, as docs/operations.md has it.
+"""
 
 import os
 import secrets
@@ -9,7 +12,7 @@ from edge import files
 from edge.errors import LabError
 from edge.lab import programs
 
-PORT, USER = 5432, "tutti"
+PORT, USER, ADMINISTRATOR = 5432, "tutti", "postgres"
 INSTALLED = Path("/usr/lib/postgresql")
 DATA, PASSWORD = "data", "password"
 MADE_WITHIN = 120.0  # seconds; one on an idle machine
@@ -40,19 +43,29 @@ def command(folder: Path, address: str, port: int = PORT) -> tuple[str, ...]:
     return (*program("postgres"), *where, *(f"--{each}" for each in SETTINGS))
 
 
-def url(folder: Path, address: str, port: int = PORT, name: str = "postgres") -> str:
-    """Return what a hub's ``database`` says."""
+def url(
+    folder: Path, address: str, port: int = PORT, name: str = USER, user: str = USER
+) -> str:
+    """Return what a hub's ``database`` says; both users have the same password."""
     password = (folder / PASSWORD).read_text()
-    return f"postgresql://{USER}:{password}@{address}:{port}/{name}"
+    return f"postgresql://{user}:{password}@{address}:{port}/{name}"
 
 
 def _make(folder: Path) -> None:
     begun = folder / f"{DATA}.new"
     shutil.rmtree(begun, ignore_errors=True)
-    files.write(folder / PASSWORD, secrets.token_hex().encode())
+    password = secrets.token_hex()
+    files.write(folder / PASSWORD, password.encode())
     programs.call(
         *(*program("initdb"), str(begun), "--no-sync", "--no-locale", "-E", "UTF8"),
-        *("-U", USER, f"--pwfile={folder / PASSWORD}"),
+        *("-U", ADMINISTRATOR, f"--pwfile={folder / PASSWORD}"),
+        within=MADE_WITHIN,
+    )
+    programs.call(
+        *(*program("postgres"), "--single", "-F", "-D", str(begun)),
+        *("--exit_on_error=on", *(f"--{each}" for each in SETTINGS), "postgres"),
+        text=f"CREATE USER {USER} PASSWORD '{password}'\n"
+        f"CREATE DATABASE {USER} OWNER {USER}\n",
         within=MADE_WITHIN,
     )
     files.write(begun / "pg_hba.conf", b"host all all all scram-sha-256\n")
