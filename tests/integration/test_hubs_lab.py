@@ -12,12 +12,20 @@ from contextlib import contextmanager
 
 import pytest
 
-from tests.support import postgres, recipes
+from tests.support import postgres
 from tests.support.hubs_lab import HUBS, NODES, HubsLab, hubs_lab
 from tests.support.labs import wait
+from tests.support.moving_operator import Operator
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(600)]
-URL = "postgresql://tutti@db.example/tutti"
+BROKER_PORT = 8883
+UNITS_USER = 61184
+"""The first number that systemd gives a `DynamicUser`."""
+RIGHTS = """SELECT DISTINCT usename, usesuper,
+    EXISTS (SELECT FROM pg_auth_members WHERE member = usesysid)
+    FROM pg_stat_activity JOIN pg_user USING (usename, usesysid)
+    WHERE application_name LIKE 'edge-hub %'"""
+"""Who the hubs are, and whether that is a superuser or has the rights of any role."""
 STAGED = """
 [rollout]
 strategy = "canary"
@@ -42,9 +50,13 @@ def fleet(up: HubsLab) -> Iterator[HubsLab]:
     before = up.containers("steady")
     yield up
     assert up.containers("steady") == before
+    assert_no_traceback(up)
+
+
+def assert_no_traceback(fleet: HubsLab) -> None:
+    """Of any hub, at any time."""
     for each in HUBS:
-        said = up.machines.log_of(each, "edge-hub").read_text()
-        assert "Traceback" not in said, said
+        assert "Traceback" not in fleet.said(each), fleet.said(each)
 
 
 def revisions(fleet: HubsLab) -> list[int]:
@@ -185,30 +197,37 @@ def test_devices_bring_back_what_a_database_forgot(fleet: HubsLab) -> None:
     fleet.deploy()
 
 
-def test_the_manual_leads_from_sqlite_to_two_hubs(fleet: HubsLab) -> None:
-    """After the way back to one hub with a file, which is the last of its recipes."""
-    lab, address = fleet.lab, fleet.machines.lab.machine("hub2").address
-    containers = fleet.containers("web")
+def test_the_manual_leads_from_sqlite_to_two_hubs(up: HubsLab) -> None:
+    """And back. It is the last test: the machines get a new fleet, the default one."""
+    operator, lab = Operator(up), up.lab
+    operator.clear()
+    operator.begin()
+    up.deploy("steady")
+    containers = up.containers("steady")
+    assert [up.peers(each, BROKER_PORT) for each in NODES] == [["hub"], ["hub"]]
+    assert operator.status("hub")["url"] == f"https://{up.address('hub')}:8443"
 
-    def follow(heading: str, *machines: str) -> None:
-        for machine, line in zip(machines, recipes.lines(heading), strict=True):
-            if line == "systemctl stop edge-hub":
-                fleet.machines.end(machine, "edge-hub")
-            elif line in {"systemctl start edge-hub", "edge-hub install"}:
-                lab.lab("start", machine)
-            else:
-                typed = line.replace("/root", str(lab.folder))
-                typed = typed.replace("10.0.0.8", address)
-                typed = typed.replace(URL, fleet.database)
-                lab.run(machine, typed)
-        wait(lambda: len(revisions(fleet)) == len(NODES), "the fleet", every=1)
+    operator.follow("From SQLite to PostgreSQL", *["db"] * 2)
+    state = lab.machine("hub") / "state"
+    os.chown(state, UNITS_USER, UNITS_USER)
+    operator.follow("From SQLite to PostgreSQL", *["hub"] * 6, number=1)
+    assert (state / "pgpass").stat().st_uid == UNITS_USER
+    operator.name("hub")
+    operator.follow("A name for the hub", "hub", "hub", "hub", "operator")
+    operator.follow("A second hub", "hub", "hub2", "hub2", "hub2")
+    operator.name(*HUBS)
+    assert up.both() == [*HUBS]
+    assert postgres.ask(up.database, RIGHTS) == [("tutti", False, False)]
+    up.deploy()
 
-    fleet.machines.end("hub2", "edge-hub")
-    shutil.rmtree(lab.machine("hub2") / "state")
-    follow("Back to one hub with SQLite", "hub", "hub", "hub")
-    postgres.ask(fleet.database, "DROP SCHEMA public CASCADE", "CREATE SCHEMA public")
-    follow("From SQLite to PostgreSQL", "hub", "hub", "hub")
-    follow("A second hub", "hub", "hub2", "hub2")
-    assert (fleet.both(), fleet.containers("web")) == ([*HUBS], containers)
     lab.lab("kill", "hub")
-    fleet.deploy()
+    for each in NODES:
+        wait(lambda e=each: up.peers(e, BROKER_PORT) == ["hub2"], each, within=90)
+    up.deploy()
+
+    operator.name("hub2")
+    operator.follow("Back to one hub with SQLite", *["hub2"] * 3)
+    lab.lab("kill", "db")
+    up.deploy()
+    assert up.containers("steady") == containers
+    assert_no_traceback(up)

@@ -22,16 +22,19 @@ def enter(lab: LabLayout, path: Path = FILE) -> None:
         for each in lab.all_of(kind)
         if each.address != lab.host_of(kind)
     ]
-    _hold(lab, lines, path)
+    hold(lab, lines, path)
 
 
 def remove(lab: LabLayout, path: Path = FILE) -> None:
     """Take the lab's lines out, and no others."""
-    _hold(lab, [], path)
+    hold(lab, [], path)
 
 
-def _hold(lab: LabLayout, lines: list[bytes], path: Path) -> None:
-    """Write in place: in a container the file is a mount, which cannot be replaced."""
+def hold(lab: LabLayout, lines: list[bytes], path: Path = FILE) -> None:
+    """Make these the lab's lines.
+
+    In place: in a container the file is a mount, which cannot be replaced.
+    """
     mark = f" # edgectl lab {lab.name}\n".encode()
     try:
         if not lines and not (path.exists() and mark in path.read_bytes()):

@@ -1,0 +1,153 @@
+"""Who moves a fleet to PostgreSQL and two hubs, by docs/operations.md alone.
+
+The lab has no systemd, no DNS and one file system: this stands in for the first two,
+and puts the lab's paths and addresses into each line.
+"""
+
+import json
+import secrets
+import shutil
+from contextlib import suppress
+from dataclasses import dataclass, field
+from typing import Any
+
+from edge import tls
+from edge.errors import Unreachable
+from edge.lab.engines.postgresql import ADMINISTRATOR, DATA, PASSWORD
+from edge.lab.network import hosts
+from tests.support import postgres, recipes
+from tests.support.hubs_lab import HUBS, NODES, HubsLab
+from tests.support.labs import wait
+
+STOPS = {"systemctl stop edge-hub", "systemctl restart edge-hub"}
+STARTS = {"systemctl start edge-hub", "systemctl restart edge-hub", "edge-hub install"}
+
+
+@dataclass
+class Operator:
+    """Has a password in mind, and remembers the fingerprint that was shown last."""
+
+    fleet: HubsLab
+    password: str = field(default_factory=secrets.token_hex)
+    fingerprint: str = ""
+
+    def clear(self) -> None:
+        """Leave blank hubs and devices, no brokers, no names, and a bare database."""
+        machines = self.fleet.machines
+        for each in machines.lab.machines:
+            if each.name != "db":
+                machines.kill(each.name)
+                for folder in (each.state, each.store):
+                    shutil.rmtree(folder, ignore_errors=True)
+        for name in (*HUBS, *NODES):
+            machines.boot(name)
+        shutil.rmtree(self.fleet.lab.environment["EDGE_HOME"])
+        self.name()
+        self._demand_tls()
+        server = f"{self.fleet.database.rpartition('/')[0]}/postgres"
+        postgres.ask(server, "DROP DATABASE tutti WITH (FORCE)", "DROP USER tutti")
+
+    def begin(self) -> None:
+        """Make a fleet without a choice: SQLite, the hub's Mosquitto, its address."""
+        lab = self.fleet.lab
+        made = json.loads(lab.run("hub", "edge-hub init -o json"))
+        self._start("hub")
+        lab.edgectl("fleet", "init", lab.name, "--no-passphrase")
+        lab.edgectl("hub", "adopt", made["url"], "--fingerprint", made["fingerprint"])
+        lab.edgectl("context", "insecure-registry", lab.registry)
+        token = lab.edgectl("token", "create", "--site", "lab", "--uses", "2").stdout
+        (lab.state / "join-lab.toml").write_text(token)
+        for each in NODES:
+            lab.lab("start", each)
+        self._wait_for_devices()
+
+    def name(self, *hubs: str) -> None:
+        """Have the hub's name stand for these machines."""
+        layout = self.fleet.machines.lab
+        lines = (f"{self.fleet.address(each)} {layout.host_of('hub')}" for each in hubs)
+        hosts.hold(layout, [each.encode() for each in lines])
+
+    def status(self, hub: str) -> dict[str, Any]:
+        """What a hub says of itself."""
+        return json.loads(self.fleet.lab.run(hub, "edge-hub status -o json"))
+
+    def follow(self, heading: str, *machines: str, number: int = 0) -> None:
+        """Type a recipe, each line on its machine; then see that the fleet is there."""
+        for machine, line in zip(machines, recipes.lines(heading, number), strict=True):
+            if line in STOPS:
+                self.fleet.machines.end(machine, "edge-hub")
+            if line in STARTS:
+                self._start(machine)
+            elif machine == "operator":
+                self.fleet.lab.edgectl(*self._typed("hub", line).split()[1:])
+            elif line not in STOPS:
+                self._type(machine, line)
+        self._wait_for_devices()
+
+    def _type(self, machine: str, line: str) -> None:
+        answers = {
+            "createuser": f"{self.password}\n" * 2,
+            "cat": f"*:*:*:tutti:{self.password}\n",
+        }
+        shell = ("sh", "-c", self._typed(machine, line))
+        said = self.fleet.lab.edgectl(
+            *("lab", "exec", machine, "--", *self._login(machine), *shell),
+            given=answers.get(line.split(maxsplit=1)[0]),
+        ).stdout
+        if line == "edge-hub status":
+            self.fingerprint = said.partition("fingerprint")[2].split()[0]
+
+    def _login(self, machine: str) -> tuple[str, ...]:
+        """What makes one the user `postgres` there: the lab's has no Unix socket."""
+        if machine != "db":
+            return ()
+        db = self.fleet.machines.lab.machine(machine)
+        password = f"PGPASSWORD={(db.state / PASSWORD).read_text()}"
+        return ("env", f"PGHOST={db.address}", f"PGUSER={ADMINISTRATOR}", password)
+
+    def _typed(self, machine: str, line: str) -> str:
+        layout, folder = self.fleet.machines.lab, self.fleet.lab.folder
+        for theirs, ours in {
+            "/root/": f"{folder}/",
+            "/etc/tutti": f"{folder}/etc/tutti",
+            "/var/lib/tutti-hub": str(layout.machine(machine).state),
+            "10.0.0.8": self.fleet.address("hub2"),
+            "db.example": self.fleet.address("db"),
+            "hub.example": layout.host_of("hub"),
+            "FINGERPRINT": self.fingerprint,
+        }.items():
+            line = line.replace(theirs, ours)
+        return line
+
+    def _start(self, hub: str) -> None:
+        def answers() -> bool:
+            assert self.fleet.pid(hub), self.fleet.said(hub)
+            with suppress(Unreachable):
+                return bool(tls.peer_certificate(address, 8443, timeout=5))
+            return False
+
+        address = self.fleet.address(hub)
+        self.fleet.lab.lab("start", hub)
+        wait(answers, f"an answer of {hub}")
+
+    def _wait_for_devices(self) -> None:
+        def are_ready() -> bool:
+            rows = self.fleet.lab.rows_or_none("get", "nodes")
+            return [each["state"] for each in rows] == ["ready"] * len(NODES)
+
+        wait(are_ready, "the devices", every=0.5)
+
+    def _demand_tls(self) -> None:
+        db = self.fleet.machines.lab.machine("db")
+        data = db.state / DATA
+        self.fleet.lab.run(
+            "db",
+            "openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=db"
+            f" -addext subjectAltName=IP:{db.address}"
+            f" -keyout {data}/server.key -out {data}/server.crt",
+        )
+        shutil.copy(data / "server.crt", self.fleet.lab.folder / "db-ca.pem")
+        postgres.ask(self.fleet.database, "ALTER SYSTEM SET ssl = on")
+        (data / "pg_hba.conf").write_text("hostssl all all all scram-sha-256\n")
+        postgres.ask(self.fleet.database, "SELECT pg_reload_conf()")
+        wait(lambda: postgres.answers(f"{self.fleet.database}?sslmode=require"), "TLS")
