@@ -7,18 +7,23 @@ import shutil
 import signal
 import subprocess
 import sys
+import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 
+import psycopg
 import pytest
+from playwright.sync_api import expect
 
-from tests.support import postgres
+from edge.lab import programs
+from edge.lab.engines import ejabberd, postgresql
+from tests.support import browser, postgres
 from tests.support.hubs_lab import HUBS, NODES, HubsLab, hubs_lab
 from tests.support.labs import wait
 from tests.support.moving_operator import Operator
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(600)]
-BROKER_PORT = 8883
+BROKER_PORT, POOLER_PORT = 8883, 6432
 UNITS_USER = 61184
 """The first number that systemd gives a `DynamicUser`."""
 RIGHTS = """SELECT DISTINCT usename, usesuper,
@@ -26,6 +31,20 @@ RIGHTS = """SELECT DISTINCT usename, usesuper,
     FROM pg_stat_activity JOIN pg_user USING (usename, usesysid)
     WHERE application_name LIKE 'edge-hub %'"""
 """Who the hubs are, and whether that is a superuser or has the rights of any role."""
+FILLER = """INSERT INTO events (at, happened_at, kind, subject, text)
+    VALUES (0, 0, 'filler', '', '')"""
+WRITTEN = {
+    "events": "SELECT 1 FROM events WHERE kind = 'restarted' AND at",
+    "reports": "SELECT 1 FROM reports WHERE at",
+}
+TILL = """
+name = "till"
+
+[workload.till]
+image = "REGISTRY/web:1"
+replicas = 1
+failover = "available"
+"""
 STAGED = """
 [rollout]
 strategy = "canary"
@@ -76,6 +95,47 @@ def without_database(fleet: HubsLab) -> Iterator[None]:
     assert fleet.both() == [follower, leader]
 
 
+@contextmanager
+def without_room(fleet: HubsLab, *tables: str) -> Iterator[None]:
+    """Have tables on a full disk, and no room for a row in the pages they have.
+
+    A tenth of each page is used. A report is too large to share that; events are
+    small, so the last page of theirs is filled up.
+    """
+    small = fleet.machines.lab.machine("db").run / "small"
+    small.mkdir(exist_ok=True)
+
+    def alter(change: str) -> None:
+        postgres.ask(fleet.database, *(f"ALTER TABLE {e} {change}" for e in tables))
+
+    postgres.ask(fleet.database, f"CREATE TABLESPACE small LOCATION '{small}'")
+    alter("SET TABLESPACE small, SET (fillfactor = 10, toast_tuple_target = 8160)")
+    postgres.ask(fleet.database, *(f"VACUUM FULL {e}" for e in tables), "CHECKPOINT")
+    try:
+        with pytest.raises(OSError, match="No space"):
+            (small / "filler").write_bytes(bytes(2**26))
+        if "events" in tables:
+            with pytest.raises(psycopg.errors.DiskFull):
+                postgres.ask(fleet.database, *[FILLER] * 100)
+        yield
+    finally:
+        (small / "filler").unlink()
+        alter("SET TABLESPACE pg_default, RESET (fillfactor, toast_tuple_target)")
+        postgres.ask(fleet.database, "DELETE FROM events WHERE kind = 'filler'")
+        postgres.ask(fleet.database, "DROP TABLESPACE small", "CHECKPOINT")
+
+
+def refusal(fleet: HubsLab, machine: str, command: str) -> str:
+    """What a command says that has to fail."""
+    words = ("lab", "exec", machine, "--", "timeout", "60", *command.split())
+    return fleet.lab.edgectl(*words, code=1).stderr
+
+
+def test_hubs_are_plain_owners_of_their_database(fleet: HubsLab) -> None:
+    """So is the follower that has to see a frozen leader, and end its connection."""
+    assert postgres.ask(fleet.database, RIGHTS) == [("tutti", False, False)]
+
+
 def test_people_are_told_who_leads(fleet: HubsLab) -> None:
     """On a hub's machine, and from afar."""
     rows = json.loads(fleet.lab.run("hub2", "edge-hub status -o json"))["hubs"]
@@ -84,6 +144,19 @@ def test_people_are_told_who_leads(fleet: HubsLab) -> None:
         said = fleet.lab.edgectl(words).stdout
         assert f"{rows[0]['address']} leads in term {rows[0]['term']}" in said
         assert f"{rows[1]['address']} follows" in said
+
+
+def test_the_dashboard_says_who_leads(fleet: HubsLab) -> None:
+    """A page that is open learns of the next leader by itself."""
+    leader, follower = fleet.both()
+    first, second = (f"{fleet.address(each)}:8443" for each in (leader, follower))
+    with browser.visitor(fleet.lab) as visitor:
+        foot = visitor.look("/").locator("#hubs")
+        expect(foot).to_contain_text(f"{first} leads")
+        expect(foot).to_contain_text(f"{second} follows")
+        os.kill(fleet.pid(leader), signal.SIGKILL)
+        expect(foot).to_contain_text(f"{second} leads")
+        expect(foot).not_to_contain_text(first)
 
 
 @pytest.mark.parametrize(
@@ -132,6 +205,88 @@ def test_a_lost_follower_stops_nothing(fleet: HubsLab) -> None:
     assert fleet.both() == [leader, follower]
 
 
+def test_a_hub_behind_a_pooler_is_refused(fleet: HubsLab) -> None:
+    """The leader does not notice."""
+    hubs, db = fleet.both(), fleet.machines.lab.machine("db")
+    leading, password = fleet.pid(hubs[0]), (db.state / "password").read_text()
+    (db.run / "pooler.ini").write_text(
+        f"[databases]\ntutti = host={db.address} user=tutti password={password}\n"
+        f"[pgbouncer]\nlisten_addr = {db.address}\nlisten_port = {POOLER_PORT}\n"
+        "auth_type = any\nunix_socket_dir =\n"
+    )
+    words = (programs.find("pgbouncer"), str(db.run / "pooler.ini"))
+    fleet.machines.start("db", "pooler", (*postgresql.NOT_ROOT, *words), {})
+    url = postgresql.url(db.state, db.address, POOLER_PORT)
+    wait(lambda: postgres.answers(url), "the pooler")
+    fleet.machines.end(hubs[1], "edge-hub")
+    said = refusal(fleet, hubs[1], f"edge-hub run --database {url}")
+    assert "a pooler is in between" in said
+    assert "name PostgreSQL's own port" in said
+    fleet.deploy()
+    fleet.machines.end("db", "pooler")
+    assert (fleet.both(), fleet.pid(hubs[0])) == (hubs, leading)
+
+
+def test_a_hub_with_other_keys_is_refused(fleet: HubsLab) -> None:
+    """Whether it is made for the database, moved there, or only told of it."""
+    hubs, db = fleet.both(), fleet.machines.lab.machine("db")
+    leading, url = fleet.pid(hubs[0]), postgresql.url(db.state, db.address)
+    other = f"--state {fleet.lab.folder}/other --listen :8444"
+    said = refusal(fleet, hubs[1], f"edge-hub init {other} --database {url}")
+    assert "it holds a hub already" in said
+    fleet.lab.run(hubs[1], f"edge-hub init {other}")
+    said = refusal(fleet, hubs[1], f"edge-hub move-database {url} {other}")
+    assert "another hub leads there" in said
+    said = refusal(fleet, hubs[1], f"edge-hub run {other} --database {url}")
+    assert "it belongs to a hub with other keys" in said
+    fleet.deploy()
+    assert (fleet.both(), fleet.pid(hubs[0])) == (hubs, leading)
+
+
+def test_a_neighbour_takes_over_while_all_hubs_are_away(fleet: HubsLab) -> None:
+    """The hubs come back, learn of it, and move nothing."""
+    lab = fleet.lab
+
+    def knows(node: str) -> bool:
+        view = json.loads(lab.run(node, "edge-node status -o json"))["site_view"]
+        is_seen = [each["state"] for each in view["peers"]] == ["alive"]
+        return is_seen and any(each["holder"] for each in view["slots"])
+
+    def places() -> list[tuple[str, bool]]:
+        return [(e["node"], e["healthy"]) for e in lab.rows_or_none("ps", "till")]
+
+    lab.edgectl("deploy", lab.manifest("till", TILL))
+    ((lost, _),) = places()
+    (other,) = set(NODES) - {lost}
+    wait(lambda: all(map(knows, NODES)), "the site to know whose it is")
+    for each in (*HUBS, lost):
+        lab.lab("kill", each)
+    taken = wait(lambda: lab.containers(other, "till"), "the takeover")
+    for each in HUBS:
+        lab.lab("boot", each)
+    wait(lambda: (other, True) in places(), "the hubs to know of it", every=1)
+    assert lab.containers(other, "till") == taken
+    lab.lab("boot", lost)
+    wait(lambda: len(revisions(fleet)) == len(NODES), "the lost device", every=1)
+    lab.edgectl("delete", "till")
+    fleet.deploy()
+
+
+@pytest.mark.parametrize(("fault", "cure"), [("cut", "heal"), ("kill", "boot")])
+def test_devices_leave_a_silent_broker_machine(fleet: HubsLab, fault, cure) -> None:
+    """Nobody tells them: they find out at their next ping."""
+    (lost,) = wait(lambda: fleet.peers("n1", BROKER_PORT), "a broker")
+    (other,) = {"broker", "broker2"} - {lost}
+    fleet.lab.lab(fault, lost)
+    fleet.deploy()
+    assert [fleet.peers(each, BROKER_PORT) for each in NODES] == [[other], [other]]
+    fleet.lab.lab(cure, lost)
+    fleet.lab.lab("up", "--no-dashboard")
+    met = (lost, other)
+    wait(lambda: any(fleet.peers(e, ejabberd.PEER_PORT) for e in met), "the cluster")
+    fleet.deploy()
+
+
 @pytest.mark.parametrize("lost", [["broker"], ["broker2"], ["broker", "broker2"]])
 def test_brokers_end_and_the_next_deploy_arrives(fleet: HubsLab, lost) -> None:
     """Through the other machine; or through one that begins with nothing."""
@@ -158,26 +313,40 @@ def test_a_read_only_database_refuses_changes_and_no_more(fleet: HubsLab) -> Non
 
 
 def test_a_full_database_refuses_changes_and_no_more(fleet: HubsLab) -> None:
-    """Its documents are on a small disk for this."""
+    """The deploy is refused with the reason, and taken when there is room."""
     hubs, before = fleet.both(), revisions(fleet)
-    small = fleet.machines.lab.machine("db").run / "small"
-    small.mkdir()
-    move = "ALTER TABLE documents SET TABLESPACE "
-    make = f"CREATE TABLESPACE small LOCATION '{small}'"
-    postgres.ask(fleet.database, make, f"{move}small")
-    with pytest.raises(OSError, match="No space"):
-        (small / "filler").write_bytes(bytes(2**26))
     (fleet.lab.folder / "large").write_text(secrets.token_hex(30_000))
     path = fleet.manifest(more='files = { "/www/large" = "large" }')
-    said = fleet.lab.edgectl("deploy", path, code=None).stderr
-    shown = revisions(fleet)
-    (small / "filler").unlink()
-    postgres.ask(
-        fleet.database, f"{move}pg_default", "DROP TABLESPACE small", "CHECKPOINT"
-    )
+    with without_room(fleet, "documents", "events", "reports"):
+        said = fleet.lab.edgectl("deploy", path, code=None).stderr
+        shown = revisions(fleet)
     assert "make room on its disk" in said
     assert (shown, fleet.both()) == (before, hubs)
     fleet.lab.edgectl("deploy", path)
+
+
+@pytest.mark.parametrize("table", ["events", "reports"])
+def test_what_devices_say_waits_for_room(fleet: HubsLab, table: str) -> None:
+    """A container crashes: the leader shows that at once, and writes it down later."""
+    fleet.deploy()
+    hubs, (container,) = fleet.both(), fleet.lab.containers("n1", "web")
+
+    def restarts() -> list[str]:
+        head, *rows = fleet.lab.edgectl("ps", "web", "-o", "wide").stdout.splitlines()
+        return [each[head.index("RESTARTS") :][:1] for each in rows]
+
+    def is_written() -> bool:
+        return bool(postgres.ask(fleet.database, f"{WRITTEN[table]} > {crashed_at}"))
+
+    with without_room(fleet, table):
+        log, crashed_at = len(fleet.said("db", "postgres")), time.time()
+        fleet.lab.run("n1", f"podman kill {container}")
+        wait(lambda: sorted(restarts()) == ["0", "1"], "the hub to show it")
+        failed = f"STATEMENT:  INSERT INTO {table}"
+        wait(lambda: failed in fleet.said("db", "postgres")[log:], "a failed write")
+        assert not is_written()
+    wait(is_written, "the hub to write it down")
+    assert fleet.both() == hubs
 
 
 def test_devices_bring_back_what_a_database_forgot(fleet: HubsLab) -> None:
