@@ -12,7 +12,7 @@ from pathlib import Path
 from ssl import SSLContext
 from typing import Self
 
-from msgspec import Struct, field
+from msgspec import Struct, field, structs
 
 from edge import documents, tls, trust
 from edge.api.hub import Result
@@ -219,10 +219,22 @@ class Fleet(Struct, kw_only=True):
     def learn(self, newer: tuple[bytes, ...]) -> None:
         """Believe newer trust documents; raise `TrustError` for the first forgery."""
         for data in newer:
+            before = self._signed_url
             verdict = self.memory.take(data, self.now())
             last_seen.demand(verdict, "the hub's trust document")
+            self._follow(before, self._signed_url)
         if newer:
             self.memory.save()
+
+    def _follow(self, old: str, new: str) -> None:
+        """Ask where root moved the hub to, unless we had a way of our own to it."""
+        if new not in {"", old} and old and self.context.hub == _spelled(old):
+            self.context = structs.replace(self.context, hub=_spelled(new))
+            contexts.change(self.name, self.context)
+
+    @property
+    def _signed_url(self) -> str:
+        return next((hub.url for hub in self.trust.hubs), "")
 
     def fetch(self, *prefixes: str) -> None:
         """Learn the newest documents of streams with these prefixes, in this order."""
@@ -295,7 +307,7 @@ class Fleet(Struct, kw_only=True):
         return f"operator:{self.public}"
 
     def _connected(self) -> web.Connection:
-        url = self.context.hub or next((hub.url for hub in self.trust.hubs), "")
+        url = self.context.hub or self._signed_url
         if not url or not self.trust.ca:
             problem = f"cannot reach a hub: fleet {self.context.fleet!r} has none yet"
             raise ConfigError(f"{problem}; run `edgectl hub adopt`")
@@ -343,6 +355,10 @@ def refuse_unknown(made: Iterable[Document], hub: Hub) -> None:
     if number > schemas.FIRST and number > hub.word().schema:
         problem = f"cannot use `{name}`: this fleet's hub is too old for it"
         raise ConfigError(f"{problem}; upgrade edge-hub first")
+
+
+def _spelled(url: str) -> str:
+    return str(web.address(url, port=PORT))
 
 
 def _refuse_early(data: bytes, ledger: Ledger, now: float, document: Document) -> None:

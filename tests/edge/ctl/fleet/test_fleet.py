@@ -3,7 +3,9 @@
 import pytest
 
 from edge.api.hub import HubWord
-from edge.ctl.fleet.fleet import refuse_unknown
+from edge.ctl.fleet.fleet import open_fleet, refuse_unknown
+from edge.ctl.home import contexts, last_seen
+from edge.ctl.home.contexts import Context
 from edge.documents.schemas import SINCE, Feature
 from edge.errors import ConfigError
 from edge.model import Workload
@@ -28,3 +30,24 @@ def test_an_old_hub_is_told_before_a_number_is_used_up(monkeypatch):
         refuse_unknown((newer,), FakeHub(1))
     refuse_unknown((newer,), FakeHub(2))
     refuse_unknown((a.deployment(),), FakeHub(1))
+
+
+@pytest.mark.parametrize(
+    ("typed", "then"),
+    [
+        ("https://127.0.0.1:8443", "https://hub.example:8443"),
+        ("https://my-tunnel:9000", "https://my-tunnel:9000"),
+    ],
+)
+def test_every_operator_follows_a_hub_that_moved(monkeypatch, tmp_path, typed, then):
+    """The old address may end, or be only one of several hubs."""
+    monkeypatch.setenv("EDGE_HOME", str(tmp_path))
+    known = Context(fleet=a.FLEET, anchor=a.empty_ledger().anchor, hub=typed)
+    folder = contexts.create_context("shop", known)
+    memory = last_seen.load(folder, known.fleet, known.anchor)
+    memory.take(a.signed(a.trusted()), a.NOW)
+    memory.save()
+    moved = a.trusted(2, hubs=(a.hub_site(url="https://hub.example:8443"),))
+    with open_fleet("shop") as opened:
+        opened.learn((a.signed(moved),))
+    assert contexts.get("shop")[1].hub == then
