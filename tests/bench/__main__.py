@@ -24,6 +24,7 @@ BENCHES = {
     "machines": "a virtual machine: its boot, its memory, its power button",
     "failover": "from the loss of a device to its work answering elsewhere",
     "plan": "edgectl plan for a thousand devices",
+    "apply": "edgectl apply of a hundred manifests with nothing to do",
     "hub": "what a thousand devices cost their hub, and fifty walls",
     "scale": "up to 10,000 devices: enrolment, a change to all, lists, restarts",
     "hubs": "the death of the leading hub: until the next deploy, and what is lost",
