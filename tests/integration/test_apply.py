@@ -109,6 +109,10 @@ def test_what_left_the_folder_ends_if_that_is_wanted(lab: Lab, folder: Path) -> 
     clock.unlink()
     lab.edgectl("apply", str(folder), "--yes")
     assert versions(lab).keys() == {"clock", "own", "web"}
+    (folder / "clock.yaml").write_text("- clock: {image: a.b/c}")
+    said = lab.edgectl("apply", str(folder), "--yes", "--prune", code=1).stderr
+    assert "cannot end clock: clock.yaml is still there" in said
+    (folder / "clock.yaml").unlink()
     lab.edgectl("apply", str(folder), "--yes", "--prune")
     assert versions(lab).keys() == {"own", "web"}
     clock.write_text(kept)

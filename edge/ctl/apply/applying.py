@@ -12,6 +12,7 @@ import click
 from msgspec import Struct
 from msgspec.structs import replace
 
+from edge.compose.service import words
 from edge.ctl.apply import electing, fleet_file
 from edge.ctl.apply.electing import Election
 from edge.ctl.apply.folder import Folder
@@ -100,6 +101,10 @@ def _ends(opened: Fleet, folder: Folder) -> tuple[Tombstone, ...]:
         problem = f"cannot prune all of set {of!r} ({few(sorted(signed))})"
         advice = "if this is the right folder, apply it without --prune first"
         raise ConfigError(f"{problem}: {folder.path} has none of it; {advice}")
+    for file in folder.others:
+        if (name := words.name(file.partition(".")[0])) in signed - here:
+            problem = f"cannot end {name}: {file} is still there, but no Compose file"
+            raise ConfigError(f"{problem}; mend it, or take it out of {folder.path}")
     return tuple(map(opened.end_of, sorted(signed - here)))
 
 

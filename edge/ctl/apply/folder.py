@@ -27,6 +27,8 @@ class Folder(Struct, frozen=True, kw_only=True):
     """By the names of their files."""
     fleet: FleetFile
     path: str
+    others: tuple[str, ...] = ()
+    """Names of its YAML files that are not Compose's."""
 
 
 def read(path: Path) -> Folder:
@@ -62,7 +64,9 @@ def refuse_alone(file: Path, fleet: str) -> None:
 def as_written(path: Path) -> Folder:
     """Return everything in a folder; raise `ManifestError` for all that is wrong."""
     files = sorted(each for each in path.glob("[!.]*") if each.is_file())
-    own = [each for each in files if _is_manifest(each)]
+    own = [e for e in files if e.suffix == ".toml" and e.name != fleet_file.NAME]
+    composed, others = _sorted_yaml([e for e in files if e.suffix in manifests.YAML])
+    own = sorted([*own, *composed])
     if len(own) > MANIFESTS_MAX:
         problem = f"cannot read {len(own)} manifests: at most {MANIFESTS_MAX}"
         raise ManifestError(f"{problem}; use several folders", file=str(path))
@@ -72,27 +76,50 @@ def as_written(path: Path) -> Folder:
             f"{problem} (*.toml or Compose's, not below it)", file=str(path)
         )
     found: list[Manifest] = []
-    wrong: list[str] = []
+    failed: dict[Path, str] = {}
     for each in own:
         try:
             found.append(manifests.read(each))
         except ManifestError as error:
-            wrong.append(str(error))
+            failed[each] = str(error)
+    # What a workload gets as a file is its program's, however it looks.
+    given = {path / e.source for m in found for w in m.workloads for e in w.files}
+    others += (each for each in composed if each in failed and each in given)
+    wrong = [why for each, why in failed.items() if each not in others]
     wrong += _twice(found)
     if wrong:
         more = [f"and {len(wrong) - SHOWN} more"] if len(wrong) > SHOWN else []
         raise ManifestError("\n".join([*wrong[:SHOWN], *more]))
-    return Folder(manifests=tuple(found), fleet=_fleet(path), path=str(path))
+    return Folder(
+        manifests=tuple(found),
+        fleet=_fleet(path),
+        path=str(path),
+        others=tuple(each.name for each in others),
+    )
 
 
-def _is_manifest(file: Path) -> bool:
-    """Return whether a file is one that `deploy` would take as well."""
-    if file.suffix not in manifests.YAML:
-        return file.suffix == ".toml" and file.name != fleet_file.NAME
-    if file.stem.endswith(".override"):  # Compose's own additions to another one
-        return False
-    text = contexts.read(file, manifests.SIZE_MAX, ManifestError)
-    return manifests.SERVICES.search(text) is not None
+def _sorted_yaml(files: list[Path]) -> tuple[list[Path], list[Path]]:
+    """Return the Compose files that are deployments, and what is other YAML."""
+    if not files:
+        return [], []
+    from edge.compose import kinds  # with a parser of YAML: 50 ms
+
+    texts = {
+        each: contexts.read(each, manifests.SIZE_MAX, ManifestError)
+        for each in files
+        if not each.stem.endswith(".override")  # Compose's own additions to another
+    }
+    own = {e.name: e for e, text in texts.items() if kinds.is_compose(text, e.name)}
+    composed = []
+    for name, each in own.items():
+        parts, has_more = kinds.included(texts[each], name)
+        twice = parts & own.keys() - {name}
+        if not twice:
+            composed.append(each)
+        elif has_more or twice != parts:  # else it only lists what runs anyway
+            problem = f"cannot include {min(twice)}, which is a deployment of its own"
+            raise ManifestError(f"{problem}: move it into a folder", file=str(each))
+    return composed, [each for each in texts if each.name not in own]
 
 
 def _fleet(path: Path) -> FleetFile:

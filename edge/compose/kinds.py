@@ -1,0 +1,65 @@
+"""Whether a YAML file is meant as a Compose file, also one that is wrong.
+
+Folders in git hold other YAML as well: pipelines, playbooks, settings of programs.
+"""
+
+import posixpath
+import re
+
+from edge import legible
+from edge.compose.document import reading
+from edge.compose.document.nodes import ListNode, MapNode, ScalarNode, YamlNode
+from edge.compose.project import TOP
+from edge.errors import ManifestError
+
+USUAL = ("compose", "docker-compose")
+"""What Compose's own files are called, up to their first dot."""
+_OWN_KEY = re.compile(r"""^[ \t]*["']?(?:services|include)["']?[ \t]*:""", re.MULTILINE)
+_CONTENT = re.compile(r"^[ \t]*(?!---|#)\S", re.MULTILINE)
+
+
+def is_compose(text: str, file: str) -> bool:
+    """Return whether a file is Compose's, or may have been before it was damaged."""
+    if posixpath.basename(file).partition(".")[0] in USUAL or not _CONTENT.search(text):
+        return True
+    try:
+        root = reading.load(text, file)
+    except ManifestError:
+        return _OWN_KEY.search(text) is not None
+    if not isinstance(root, MapNode):
+        return False
+    keys = {key for key in root.entries if not key.startswith("x-")}
+    if keys <= TOP or keys & {"services", "include"}:
+        return True
+    meant = root.entries.get(legible.nearest("services", sorted(keys)))
+    return isinstance(meant, MapNode) and any(map(_is_service, meant.entries.values()))
+
+
+def _is_service(node: YamlNode) -> bool:
+    keys = node.entries.keys() if isinstance(node, MapNode) else set()
+    return bool(keys & {"image", "build", "extends"})
+
+
+def included(text: str, file: str) -> tuple[frozenset[str], bool]:
+    """Return the files that one includes, and whether it says more than that."""
+    try:
+        root = reading.load(text, file)
+    except ManifestError:  # told when it is converted
+        return frozenset(), True
+    entries = root.entries if isinstance(root, MapNode) else {}
+    names = (
+        path.text
+        for each in _items(entries.get("include"))
+        for path in _items(
+            each.entries.get("path") if isinstance(each, MapNode) else each
+        )
+        if isinstance(path, ScalarNode)
+    )
+    has_more = bool(entries.keys() - {"include", "name", "version"})
+    return frozenset(map(posixpath.normpath, names)), has_more
+
+
+def _items(node: YamlNode | None) -> tuple[YamlNode, ...]:
+    if isinstance(node, ListNode):
+        return node.items
+    return () if node is None else (node,)
