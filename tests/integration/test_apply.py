@@ -108,6 +108,8 @@ def test_what_left_the_folder_ends_if_that_is_wanted(lab: Lab, folder: Path) -> 
     kept = clock.read_text()
     clock.unlink()
     lab.edgectl("apply", str(folder), "--yes")
+    said = lab.edgectl("apply", str(folder), "--prune", code=1).stderr
+    assert "cannot end clock without asking" in said
     assert versions(lab).keys() == {"clock", "own", "web"}
     (folder / "clock.yaml").write_text("- clock: {image: a.b/c}")
     said = lab.edgectl("apply", str(folder), "--yes", "--prune", code=1).stderr

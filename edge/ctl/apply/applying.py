@@ -153,10 +153,15 @@ def _why(draft: Draft) -> str:
 
 
 def confirm(change: Pending, fleet: str, *, is_yes: bool) -> None:
-    """Ask a person who is there."""
-    if change.count and not is_yes and sys.stdin.isatty():
+    """Ask a person who is there; nothing ends unless somebody said yes."""
+    if is_yes or not change.count:
+        return
+    if sys.stdin.isatty():
         question = f"Apply {counted(change.count, 'change')} to fleet {fleet}?"
         click.confirm(question, abort=True, err=True)
+    elif change.ends:
+        problem = f"cannot end {few(e.name for e in change.ends)} without asking"
+        raise Ended(Exit.FAILURE, f"{problem}: answer beforehand with --yes")
 
 
 def hand_in(opened: Fleet, change: Pending, timeout: float | None) -> None:
