@@ -25,7 +25,8 @@ class Beside(Protocol):
     def sizes(self, name: str) -> Mapping[str, int] | None:
         """Return the files in a folder, at any depth, with their sizes.
 
-        A file is ``{"": size}``, and what is not there is None.
+        A file is ``{"": size}``, and what is not there is None. Raises `OSError`,
+        and `PermissionError` for what is outside of the Compose file's folder.
         """
 
 
@@ -151,7 +152,8 @@ def assembled(parts: Iterable[Taken]) -> tuple[dict[str, object], dict[Path, Spo
 
 def _inside(table: dict[str, object], steps: Iterable[str | int]) -> dict[str, object]:
     for step in steps:
-        found = table.setdefault(str(step), {})
-        assert isinstance(found, dict)  # noqa: S101 - each key has one shape
+        found = table.get(str(step))
+        if not isinstance(found, dict):  # `replicas` is a number, or a range
+            found = table[str(step)] = {}
         table = found
     return table

@@ -72,7 +72,7 @@ def _renamed(outcome: Outcome, workload: str, several: set[str]) -> Outcome:
     """Return an outcome with the workload's name before that of such a secret."""
     if isinstance(outcome, SecretSource) and outcome.name in several:
         return replace(outcome, name=words.name(f"{workload}-{outcome.name}"))
-    if isinstance(outcome, Taken) and outcome.path[0] == "secrets":
+    if isinstance(outcome, Taken) and outcome.path[:-1] == ("secrets",):
         name = str(outcome.path[1])
         if name in several:
             name = words.name(f"{workload}-{name}")

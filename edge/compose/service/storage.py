@@ -183,7 +183,13 @@ def _folder(service: ComposeService, mount: Mount) -> Iterator[Outcome]:
     """Yield what becomes of a file or folder beside the Compose file."""
     source = mount.source
     name = _beside(mount)
-    found = service.project.beside.sizes(name)
+    is_unseen = False
+    try:
+        found = service.project.beside.sizes(name)
+    except PermissionError:  # ../data, for example: nobody knows what is in it
+        found, is_unseen = None, True
+    except OSError as error:
+        raise mount.at.wrong(f"{error.strerror or error}; write another") from error
     has_suffix = any(_SUFFIX.search(each) for each in (name, mount.target))
     if (found is None and has_suffix) or (found is not None and "" in found):
         yield Taken(("files", mount.target), service.project.relative(name), mount.at)
@@ -195,7 +201,7 @@ def _folder(service: ComposeService, mount: Mount) -> Iterator[Outcome]:
             source = service.project.relative(posixpath.join(name, file))
             yield Taken(("files", target), source, mount.at)
     else:
-        yield from _kept(service, mount, name, is_full=bool(found))
+        yield from _kept(service, mount, name, is_full=is_unseen or bool(found))
 
 
 def _kept(

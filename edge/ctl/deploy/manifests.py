@@ -3,7 +3,7 @@
 import re
 import sys
 from collections.abc import Mapping
-from errno import EACCES
+from errno import EACCES, EINVAL
 from itertools import islice
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -106,7 +106,10 @@ class Beside:
         }
 
     def _inside(self, name: str) -> Path:
-        whole = (self._start / name).resolve()
+        try:
+            whole = (self._start / name).resolve()
+        except (ValueError, RuntimeError) as error:  # a NUL; links in a circle
+            raise OSError(EINVAL, "no file can have this path") from error
         if not whole.is_relative_to(self._folder.resolve()):
             raise PermissionError(EACCES, "it is not in the folder of the manifest")
         return whole

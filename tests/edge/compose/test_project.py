@@ -142,3 +142,10 @@ def test_what_is_no_compose_file_is_told(text, problem):
     """With what to write."""
     with pytest.raises(ManifestError, match=problem):
         converted(text)
+
+
+def test_a_table_under_x_edge_replaces_a_number():
+    """Every service has a number of replicas, and may follow its load instead."""
+    extra = "{replicas: {min: 1, max: 3}, resources: {cpus: 1}}"
+    found = converted(f"services: {{web: {{image: a.b/c, x-edge: {extra}}}}}")
+    assert parse(found).workloads[0].template.scale.max == 3

@@ -63,3 +63,32 @@ def test_another_file_that_compose_would_add_is_named(folder, capsys):
         (folder / name).write_text("services: {web: {image: a.b/c}}")
     manifests.read(folder / "compose.yaml")
     assert "compose.override.yaml is not read" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        'volumes: ["./a\\0b:/x"]',
+        f"volumes: ['./{'a' * 300}:/x']",
+        "volumes: ['./circle:/x']",
+        "volumes: ['../a.conf:/x/a.conf']",
+        'env_file: "a\\0"',
+        "x-edge: {secrets: a}",
+    ],
+)
+def test_what_nobody_can_read_has_its_line(folder, line):
+    """It is a fault of the file, and no defect of edgectl."""
+    (folder / "circle").symlink_to("circle")
+    path = folder / "compose.yaml"
+    path.write_text(f"services:\n  w:\n    image: a.b/c\n    {line}\n")
+    with pytest.raises(ManifestError, match=r"yaml:4: services\.w\."):
+        manifests.read(path)
+
+
+def test_a_folder_outside_is_a_volume_that_a_person_fills(folder, capsys):
+    """Nothing is read there, and nothing of it signed."""
+    path = folder / "compose.yaml"
+    path.write_text("services: {w: {image: a.b/c, volumes: ['../data:/x:ro']}}")
+    (draft,) = manifests.read(path).workloads
+    assert [each.source for each in draft.template.volumes] == ["data"]
+    assert f"edgectl cp {folder.parent}/data/. " in capsys.readouterr().err
