@@ -271,6 +271,7 @@ def _converted(project: Project, services: Mapping[str, Spot]) -> Converted:
     values = {e.text: e.name for e in secrets if len(e.text) >= passwords.SHORTEST}
     for name, found in outcomes.items():
         every += ((name, each) for each in passwords.shown(found, values))
+    every += ((project.workloads[name], e) for name, e in storage.nested(services))
     wrong += telling.confused(each for _, each in every if isinstance(each, Volumes))
     if wrong:
         raise telling.all_of(wrong)

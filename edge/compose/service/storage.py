@@ -68,15 +68,54 @@ def written(services: Mapping[str, Spot]) -> frozenset[str]:
 
     Who only reads one of them wants what is written, and no copy from before.
     """
-    found = set()
+    return frozenset(_beside(e) for _, e in _paths(services) if not e.is_read_only)
+
+
+def nested(services: Mapping[str, Spot]) -> Iterator[tuple[str, Remark]]:
+    """Yield a service and a remark for each folder that is cut out of another one.
+
+    Nothing is lost where nobody writes, or where all who have the outer one mount the
+    inner one at its place there.
+    """
+    mounts: dict[str, list[tuple[str, Mount]]] = {}
+    for service, each in _paths(services):
+        if not each.source.startswith("/"):
+            mounts.setdefault(_beside(each), []).append((service, each))
+    for folder, inner in mounts.items():
+        places = {(service, each.target) for service, each in inner}
+        is_written = not all(each.is_read_only for _, each in inner)
+        outer = (
+            each
+            for above, rest in _above(folder)
+            for service, each in mounts.get(above, ())
+            if (is_written or not each.is_read_only)
+            and (service, posixpath.join(each.target, rest)) not in places
+        )
+        if found := next(outer, None):
+            service, each = inner[0]
+            said = f"{each.source} is no part of {found.source} on the device"
+            advice = f"to share what is written, mount only {found.source}"
+            yield service, Remark(f"{said}; {advice}", each.at)
+
+
+def _above(folder: str) -> Iterator[tuple[str, str]]:
+    """Yield each folder that one is in, the nearest first, with the way from there."""
+    above, name = posixpath.split(folder)
+    rest = name
+    while name not in {"", ".", ".."}:
+        yield above or ".", rest
+        above, name = posixpath.split(above)
+        rest = f"{name}/{rest}"
+
+
+def _paths(services: Mapping[str, Spot]) -> Iterator[tuple[str, Mount]]:
+    """Yield each mount of a file or folder, with its service."""
     for service, at in services.items():
         volumes = at.get("volumes")
         for each in volumes.items() if volumes is not None else ():
             with suppress(ManifestError):  # `translate` has the words for it
-                mount = _read(service, each)
-                if mount.is_path and not mount.is_read_only:
-                    found.add(_beside(mount))
-    return frozenset(found)
+                if (mount := _read(service, each)).is_path:
+                    yield service, mount
 
 
 def _beside(mount: Mount) -> str:
@@ -111,6 +150,10 @@ def _long(at: Spot) -> Mount:
     source, target = at.get("source"), at.get("target")
     if target is None or source is None:
         raise at.error("cannot mount this without `source` and `target`")
+    options = at.get("volume")
+    if options is not None and (part := options.get("subpath")) is not None:
+        problem = "cannot mount a part of a volume"
+        raise part.error(f"{problem}: mount all of it, or a volume of its own")
     is_read_only = (flag := at.get("read_only")) is not None and flag.flag()
     name = source.text()
     if kind == "bind" and not name.startswith(("/", ".", "~")):
@@ -164,9 +207,21 @@ def _volume(service: ComposeService, mount: Mount) -> Iterator[Outcome]:
         if options is not None:
             yield from _mounted(mount, options)
             return
+        yield from _not_shared(service, mount, declared)
     name = words.name(mount.source)
     yield _taken(mount, name)
     yield Volumes(name, mount.source, mount.at)
+
+
+def _not_shared(
+    service: ComposeService, mount: Mount, declared: Spot
+) -> Iterator[Remark]:
+    """Yield a remark on a volume that others than this file may have filled."""
+    external = declared.get("external")
+    if declared.get("name") or (external and (external.is_map or external.flag())):
+        said = f"{mount.source} is a volume of this deployment alone, empty at first"
+        place = f"{service.project.name}/{service.workload}:{mount.target}"
+        yield Remark(f"{said}; fill it with: edgectl cp FOLDER/. {place}", mount.at)
 
 
 def _mounted(mount: Mount, options: Spot) -> Iterator[Outcome]:

@@ -6,6 +6,8 @@ from dataclasses import replace
 from pathlib import Path
 from typing import TypeVar
 
+import msgspec
+
 from edge import manifest
 from edge.compose import project
 from edge.compose.picking import Picked
@@ -28,13 +30,14 @@ def convert(text: str, file: str, beside: Beside, picked: Picked) -> Converted:
     asked = Asked(file=file, name=name, environment=dict(os.environ), picked=picked)
     found = project.convert(text, asked, beside)
     _told(found, lambda: manifest.parse(toml.manifest(found.content), file=file))
-    return found
+    remarks = (*found.remarks, *_unread(file))
+    return msgspec.structs.replace(found, remarks=remarks)
 
 
 def read(text: str, file: str, beside: Beside, picked: Picked) -> Manifest:
     """Return a Compose file as a manifest with its files; say what became otherwise."""
     found = convert(text, file, beside, picked)
-    for each in (*found.remarks, *_unread(file, beside)):
+    for each in found.remarks:
         terminal.tell(each)
     folder = Path(file).parent
 
@@ -52,12 +55,13 @@ def read(text: str, file: str, beside: Beside, picked: Picked) -> Manifest:
     return replace(written, workloads=drafts, section=SECTION, given=given)
 
 
-def _unread(file: str, beside: Beside) -> Iterator[str]:
+def _unread(file: str) -> Iterator[str]:
     """Yield a remark on the file by which Compose would change this one."""
     path = Path(file)
-    other = str(path.with_name(f"{path.stem}.override{path.suffix}"))
-    if path.suffix and beside.sizes(other) is not None:
-        yield f"{other} is not read: `include` it, or put it into {path.name}"
+    for suffix in (".yaml", ".yml") if path.suffix else ():
+        other = path.with_name(f"{path.stem}.override{suffix}")
+        if os.path.lexists(other):
+            yield f"{other} is not read: put what it says into {path.name}"
 
 
 def _value(secret: SecretSource, beside: Beside) -> bytes:

@@ -130,3 +130,35 @@ services:
     assert tables["names"]["volumes"] == ["names:/etc/names"]
     assert tables["backup"]["volumes"] == ["names:/in"]
     assert "files" not in tables["backup"]
+
+
+@pytest.mark.parametrize(
+    ("volumes", "is_told"),
+    [
+        ("'./a:/d', './a/b:/e'", True),
+        ("'./a:/d:ro', './a/b/c:/e'", True),
+        ("'.:/d', './a:/e:ro'", True),
+        ("'./a:/d', './a/b:/d/b'", False),
+        ("'./a:/d:ro', './a/b:/e:ro'", False),
+        ("'./a:/d', './ab:/e'", False),
+        ("'/a:/d', '/a/b:/e'", False),
+    ],
+)
+def test_a_folder_inside_of_another_is_cut_out_of_it(volumes, is_told):
+    """What one writes, the other never sees; only the device's own stay as they are."""
+    assert ("is no part of ." in remarks(f"volumes: [{volumes}]")) == is_told
+
+
+@pytest.mark.parametrize("said", ["external: true", "external: {name: a}", "name: a"])
+def test_a_volume_of_others_is_not_here(said):
+    """Who wrote this counts on what is in it."""
+    text = "services: {web: {image: a.b/c, volumes: ['d:/x']}}\nvolumes: {d: {SAID}}"
+    (told,) = converted(text.replace("SAID", said)).remarks
+    assert "d is a volume of this deployment alone, empty at first" in told
+    assert not converted(text.replace("SAID", "external: false")).remarks
+
+
+def test_a_part_of_a_volume_is_not_all_of_it():
+    """Two programs would write over each other's files."""
+    with pytest.raises(ManifestError, match="cannot mount a part of a volume"):
+        service("volumes: [{source: d, target: /x, volume: {subpath: a}}]")

@@ -3,6 +3,7 @@
 import pytest
 
 from edge import manifest
+from edge.compose.picking import ALL
 from edge.ctl.deploy import manifests
 from edge.errors import ManifestError
 
@@ -63,6 +64,9 @@ def test_another_file_that_compose_would_add_is_named(folder, capsys):
         (folder / name).write_text("services: {web: {image: a.b/c}}")
     manifests.read(folder / "compose.yaml")
     assert "compose.override.yaml is not read" in capsys.readouterr().err
+    (folder / "compose.override.yaml").rename(folder / "compose.override.yml")
+    (told,) = manifests.converted(folder / "compose.yaml", ALL).remarks
+    assert "compose.override.yml is not read" in told
 
 
 @pytest.mark.parametrize(
