@@ -38,6 +38,7 @@ REFUSED = {
     "use_api_socket": "there is no Docker on a device",
     "volumes_from": "name the volumes under `volumes`",
 }
+WHY = {"dns": "it asks its device, which knows the names of services"}
 PROFILED = frozenset({"profiles", "extends"})
 """Read before a service is translated."""
 
@@ -48,7 +49,7 @@ def translate(service: ComposeService) -> Iterator[Outcome]:
         if key in TAKEN or key in PROFILED or (key.startswith("x-")):
             continue
         if key in LEFT:
-            yield Left(key, at)
+            yield Left(key, at, WHY.get(key, ""))
         else:
             raise refused(key, at, REFUSED, TAKEN | LEFT)
 

@@ -27,3 +27,8 @@ def test_an_unknown_key_is_refused_with_the_one_that_is_meant():
         service("enviroment: {A: 1}")
     with pytest.raises(ManifestError, match="name the volumes under `volumes`"):
         service("volumes_from: [db]")
+
+
+def test_a_name_server_is_left_out_with_the_reason():
+    """Another one would not know the other services."""
+    assert "left out: dns (web): it asks its device" in remarks("dns: 192.0.2.1")
