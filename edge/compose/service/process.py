@@ -7,7 +7,7 @@ from edge.compose.service import words
 from edge.compose.shapes import NEXT, ComposeService, Left, Outcome, Remark, Taken
 
 HUB = "docker.io"
-ENDING = ("no", "false", "on-failure")
+ENDING = ("no", "none", "false", "on-failure")
 """Values of ``restart`` that let a program end."""
 SERVING = ("ports", "expose", "healthcheck")
 """What only a program has that does not end."""
@@ -112,7 +112,7 @@ def _test(at: Spot) -> list[str]:
 
 def _end(service: ComposeService) -> Iterator[Outcome]:
     """Yield what happens when the program ends: mostly, that it is started again."""
-    at = service.fields.get("restart")
+    at = service.fields.get("restart") or _never_again(service)
     word, _, count = at.text().partition(":") if at is not None else ("", "", "")
     ends = word in ENDING or service.name in service.project.needed
     if ends and not any(key in service.fields for key in SERVING):
@@ -122,7 +122,21 @@ def _end(service: ComposeService) -> Iterator[Outcome]:
             retries = min(int(count), RETRIES_MAX) if count.isdecimal() else retries
         yield Taken(("run", "retries"), retries, place)
         yield Taken(("run", "timeout"), LASTS, place)
+        if word == "on-failure" and service.name not in service.project.needed:
+            said = f"it is a job, which others wait for and which ends within {LASTS}"
+            yield Remark(f"{said}; for a server write `restart: always`", place)
     yield from _needs(service)
+
+
+def _never_again(service: ComposeService) -> Spot | None:
+    """Return where ``deploy`` says that a program is not started again.
+
+    Its ``on-failure`` is what files for Swarm say of every server.
+    """
+    deploy = service.fields.get("deploy")
+    policy = deploy.get("restart_policy") if deploy is not None else None
+    at = policy.get("condition") if policy is not None else None
+    return at if at is not None and at.text() == "none" else None
 
 
 def _needs(service: ComposeService) -> Iterator[Outcome]:

@@ -118,3 +118,15 @@ services:
     assert found.content["workload"]["web"]["needs"] == ["db"]
     apart = converted(text.replace("db: {image", "db: {scale: 2, image"))
     assert "needs" not in apart.content["workload"]["web"]
+
+
+def test_what_deploy_never_restarts_is_a_job():
+    """It would set a shop up again and again; what it restarts is a server."""
+    lines = "deploy: {restart_policy: {condition: none}}"
+    assert service(lines)["run"]["retries"] == 0
+    assert "run" not in service(lines.replace("none", "on-failure"))
+
+
+def test_a_job_that_may_be_a_server_is_named():
+    """A database that is restarted on failure names no port either."""
+    assert "for a server write `restart: always`" in remarks("restart: on-failure")
