@@ -288,10 +288,12 @@ def _converted(project: Project, services: Mapping[str, Spot]) -> Converted:
     head |= project.extra
     for each in tables.values() if not head.get("together") else ():
         each.pop("needs", None)
+    is_apart = len(tables) > 1 and not head["together"]
+    apart = (telling.APART,) if is_apart and "together" not in project.extra else ()
     return Converted(
         content={**head, "workload": tables},
         places=places,
-        remarks=telling.remarks(every),
+        remarks=(*telling.remarks(every), *apart, *telling.unheeded(project.values)),
         secrets=tuple(secrets),
         files={each.name: each.text for _, each in every if isinstance(each, Written)},
     )

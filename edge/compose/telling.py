@@ -11,6 +11,17 @@ from edge.errors import ManifestError
 SHOWN = 10
 """Errors that are told at once."""
 WALKED_MAX = 10_000
+APART = (
+    "its services differ in replicas or failover, so they are not kept together:"
+    " depends_on is left out, and on several devices they share no volume;"
+    " `x-edge: { together: true }` at the top keeps them on one"
+)
+UNHEEDED = {
+    "COMPOSE_FILE": "name further files under `include`",
+    "COMPOSE_PROFILES": "choose them with --profile",
+    "COMPOSE_PROJECT_NAME": "write `name: …` at the top",
+}
+"""Variables by which Compose itself is set."""
 
 
 def lacking(services: Mapping[str, Spot]) -> Iterator[ManifestError]:
@@ -65,3 +76,10 @@ def remarks(outcomes: Iterable[tuple[str, Outcome]]) -> tuple[str, ...]:
     for (key, why), names in left.items():
         told += [f"left out: {key} ({legible.few(names)}): {why}"] if why else []
     return tuple(told)
+
+
+def unheeded(values: Mapping[str, str]) -> Iterator[str]:
+    """Yield a remark on each variable by which Compose would run something else."""
+    for name, advice in UNHEEDED.items():
+        if values.get(name):
+            yield f"left out: {name}: {advice}"

@@ -15,14 +15,19 @@ def translate(service: ComposeService) -> Iterator[Outcome]:
     found: dict[str, tuple[str, Spot]] = {}
     for at in _files(service):
         found |= {name: (text, at) for name, text in _read(service, at).items()}
+    unset: dict[str, Spot] = {}
     table = service.fields.get("environment")
     for name, each in pairs(table).items() if table is not None else ():
         known = service.project.values.get(name) if each.is_empty else _value(each)
         if known is None:
             found.pop(name, None)
-            yield Remark(f"{name} has no value and is not set", each)
+            unset[name] = each
         else:
             found[name] = (known, each)
+    if unset:  # some files pass on hundreds, and would hide all else that is said
+        said = "have no value and are" if len(unset) > 1 else "has no value and is"
+        first = next(iter(unset.values()))
+        yield Remark(f"{legible.few(unset)} {said} not set", first)
     for name, (text, at) in found.items():
         if passwords.is_secret(name, text):
             secret = words.name(name)

@@ -38,6 +38,8 @@ REFUSED = {
     "use_api_socket": "there is no Docker on a device",
     "volumes_from": "name the volumes under `volumes`",
 }
+DEPLOY = frozenset({"mode", "replicas", "resources", "restart_policy"})
+"""What is read of ``deploy``."""
 WHY = {"dns": "it asks its device, which knows the names of services"}
 PROFILED = frozenset({"profiles", "extends"})
 """Read before a service is translated."""
@@ -52,6 +54,17 @@ def translate(service: ComposeService) -> Iterator[Outcome]:
             yield Left(key, at, WHY.get(key, ""))
         else:
             raise refused(key, at, REFUSED, TAKEN | LEFT)
+    yield from _of_deploy(service)
+
+
+def _of_deploy(service: ComposeService) -> Iterator[Left]:
+    """Yield what ``deploy`` says beyond replicas and limits."""
+    deploy = service.fields.get("deploy")
+    for key, at in deploy.fields().items() if deploy is not None else ():
+        if key not in DEPLOY and not key.startswith("x-"):
+            yield Left(f"deploy.{key}", at)
+        elif key == "resources" and at.get("reservations") is not None:
+            yield Left("deploy.resources.reservations", at)
 
 
 def refused(

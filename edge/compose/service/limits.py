@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from edge.compose.document.nodes import Spot
 from edge.compose.service import words
 from edge.compose.service.environment import pairs
-from edge.compose.shapes import NEXT, ComposeService, Outcome, Remark, Taken
+from edge.compose.shapes import NEXT, ComposeService, Left, Outcome, Remark, Taken
 
 USUAL = ("CHOWN", "DAC_OVERRIDE", "FOWNER", "SETGID", "SETUID")
 """Kept by every service: most images begin as root, own their folder, and become
@@ -16,6 +16,8 @@ another user."""
 EVERYTHING = "ALL"
 GIVEN = "name what it needs under x-edge: devices, security"
 SECCOMP_OFF = ("seccomp:unconfined", "seccomp=unconfined")
+ANYWAY = "no-new-privileges"
+"""What holds for every container."""
 
 
 def translate(service: ComposeService) -> Iterator[Outcome]:
@@ -96,6 +98,8 @@ def _security(service: ComposeService) -> Iterator[Outcome]:
     for each in _items(service, "security_opt"):
         if each.text() in SECCOMP_OFF:
             yield Taken(("security", "seccomp"), "unconfined", each)
+        elif not each.text().startswith(ANYWAY):
+            yield Left(f"security_opt {each.text()}", each)
 
 
 def _items(service: ComposeService, key: str) -> tuple[Spot, ...]:

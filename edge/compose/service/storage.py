@@ -247,16 +247,26 @@ def _folder(service: ComposeService, mount: Mount) -> Iterator[Outcome]:
         raise mount.at.wrong(f"{error.strerror or error}; write another") from error
     has_suffix = any(_SUFFIX.search(each) for each in (name, mount.target))
     if (found is None and has_suffix) or (found is not None and "" in found):
-        yield Taken(("files", mount.target), service.project.relative(name), mount.at)
+        yield from _file(service, name, mount.target, mount.at)
         if not mount.is_read_only:
             yield Remark(f"{source} can only be read there", mount.at)
     elif found and mount.is_read_only and _is_signed(service, name, found):
         for file in sorted(found):
             target = posixpath.join(mount.target, file)
-            source = service.project.relative(posixpath.join(name, file))
-            yield Taken(("files", target), source, mount.at)
+            yield from _file(service, posixpath.join(name, file), target, mount.at)
     else:
         yield from _kept(service, mount, name, is_full=is_unseen or bool(found))
+
+
+def _file(
+    service: ComposeService, name: str, target: str, at: Spot
+) -> Iterator[Outcome]:
+    """Yield a file that comes along, and say of a script that it is only a text."""
+    yield Taken(("files", target), service.project.relative(name), at)
+    with suppress(OSError):  # told when it is signed
+        if service.project.beside.read(name).startswith(b"#!"):
+            advice = f"where it is started, write its shell first: sh {target}"
+            yield Remark(f"{target} is not executable; {advice}", at)
 
 
 def _kept(

@@ -122,6 +122,7 @@ def test_services_stay_together_on_one_device(more, is_together):
     found = converted(text)
     parse(found)
     assert found.content["together"] == is_together
+    assert any("share no volume" in each for each in found.remarks) != is_together
     said = converted(f"x-edge: {{together: false}}\n{text}")
     assert said.content["together"] is False
 
@@ -149,3 +150,10 @@ def test_a_table_under_x_edge_replaces_a_number():
     extra = "{replicas: {min: 1, max: 3}, resources: {cpus: 1}}"
     found = converted(f"services: {{web: {{image: a.b/c, x-edge: {extra}}}}}")
     assert parse(found).workloads[0].template.scale.max == 3
+
+
+def test_what_sets_compose_itself_is_named():
+    """Half of a home server may stand in the files that it lists."""
+    files = {".env": "COMPOSE_FILE=compose.yaml:more.yaml\nCOMPOSE_PROFILES="}
+    (told,) = converted(ONE, files).remarks
+    assert told == "left out: COMPOSE_FILE: name further files under `include`"

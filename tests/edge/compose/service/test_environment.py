@@ -43,3 +43,9 @@ def test_a_missing_file_is_refused_unless_it_may_be():
 def test_a_mark_of_ours_stays_what_it_was():
     """`@{` is a label in a manifest, and nothing in Compose."""
     assert service("environment: {A: '@{x}'}")["env"] == {"A": "@@{x}"}
+
+
+def test_many_names_without_a_value_are_one_line():
+    """What else is said of the file has to be seen."""
+    told = remarks(f"environment: {[f'V{number}' for number in range(100)]}")
+    assert told.endswith("web: V0, V1, V2 and 97 more have no value and are not set")

@@ -32,3 +32,15 @@ def test_an_unknown_key_is_refused_with_the_one_that_is_meant():
 def test_a_name_server_is_left_out_with_the_reason():
     """Another one would not know the other services."""
     assert "left out: dns (web): it asks its device" in remarks("dns: 192.0.2.1")
+
+
+def test_what_is_left_of_a_key_that_is_taken_is_said_as_well():
+    """A place that somebody asked for, above all."""
+    told = remarks(
+        "deploy: {placement: {constraints: [a]}, resources: {reservations: {cpus: 1}}}"
+        "\nsecurity_opt: ['apparmor:unconfined', 'no-new-privileges:true']"
+    )
+    assert told == (
+        "left out: deploy.placement, deploy.resources.reservations,"
+        " security_opt apparmor:unconfined"
+    )

@@ -162,3 +162,10 @@ def test_a_part_of_a_volume_is_not_all_of_it():
     """Two programs would write over each other's files."""
     with pytest.raises(ManifestError, match="cannot mount a part of a volume"):
         service("volumes: [{source: d, target: /x, volume: {subpath: a}}]")
+
+
+@pytest.mark.parametrize("volume", ["./s/go.sh:/x/go.sh:ro", "./s:/x:ro"])
+def test_a_script_comes_as_a_text(volume):
+    """As an entry point it would end with "permission denied"."""
+    told = remarks(f"volumes: ['{volume}']", {"s/go.sh": "#!/bin/sh"})
+    assert "/x/go.sh is not executable" in told
