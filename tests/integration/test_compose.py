@@ -102,3 +102,18 @@ def test_a_job_runs_with_its_profile(lab):
     volumes = lab.machine("n1").rglob("tutti-shop_out/_data/names")
     labs.wait(lambda: list(volumes), "the backup is written")
     assert inside(lab, "shop/names", "cat /proc/sys/net/ipv4/ip_forward") == "1"
+
+
+def test_data_is_where_somebody_agreed_to_have_it(lab):
+    """And stays there with later versions, about which nobody is asked."""
+    file = lab.folder / "notes.yaml"
+    text = "services: {web: {image: 'alpine:3.20', volumes: ['data:/data']}}"
+    file.write_text(text)
+    said = lab.edgectl("deploy", str(file), code=1).stderr
+    (node,) = re.findall(r"would keep its data on (n\d)", said)
+    assert (
+        f"keep its data on {node}" in lab.edgectl("deploy", str(file), "--yes").stderr
+    )
+    file.write_text(text.replace("image:", "init: true, image:"))
+    lab.edgectl("deploy", str(file))
+    assert {row["node"] for row in lab.rows("ps", "notes")} == {node}

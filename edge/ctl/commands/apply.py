@@ -53,6 +53,8 @@ def apply(  # noqa: PLR0913 - its options
             raise ConfigError(f"cannot apply {folder} to fleet {fleet!r}: {why}")
         for each in change.new:
             delivery.refuse_hopeless(each, allow_unplaced=allow_unplaced)
+            advice = "choose with `require` under x-edge"
+            delivery.refuse_unchosen(each, is_yes=yes, advice=advice)
         applying.confirm(change, fleet, is_yes=yes)
         applying.hand_in(opened, change, timeout)
         applying.follow(opened, change.new, timeout, is_patient=allow_unplaced)

@@ -59,6 +59,7 @@ def deploy(  # noqa: PLR0913 - its options
         for each in draft.plan.secrets:
             terminal.tell(f"  {each}")
         delivery.refuse_hopeless(draft, allow_unplaced=allow_unplaced)
+        delivery.refuse_unchosen(draft, is_yes=yes, advice="choose with --on NODE")
         delivery.confirm(draft, is_yes=yes)
         delivery.hand_in(opened, draft)
         made = draft.deployment

@@ -7,6 +7,7 @@ import click
 
 from edge.ctl.deploy import calls, plan_text
 from edge.ctl.deploy.drafting import Draft
+from edge.ctl.deploy.plan import Change
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.output import terminal
 from edge.ctl.output.exits import Ended, Exit
@@ -25,6 +26,45 @@ def refuse_hopeless(draft: Draft, *, allow_unplaced: bool) -> None:
         if draft.handout.awaits_yes:
             said += f"; nobody approved these devices: {newcomers.ADVICE}"
         raise Ended(Exit.ROLLOUT_FAILED, said)
+
+
+def refuse_unchosen(draft: Draft, *, is_yes: bool, advice: str) -> None:
+    """Name the devices that get a Compose file's data; somebody has to agree to them.
+
+    A person at a terminal is asked next. ``advice`` says how else to choose one.
+    """
+    found = _unchosen(draft)
+    if not found:
+        return
+    name, nodes = draft.plan.name, few(sorted({each.node for each in found}))
+    left = few(sorted({each.before for each in found if each.before}))
+    behind = f", and leave what it has on {left} behind" if left else ""
+    if is_yes or sys.stdin.isatty():
+        terminal.tell(f"  {name} will keep its data on {nodes}{behind}")
+        return
+    problem = f"cannot deploy {name} without asking: it would keep its data on {nodes}"
+    raise Ended(Exit.FAILURE, f"{problem}{behind}; {advice}, or agree with --yes")
+
+
+def _unchosen(draft: Draft) -> list[Change]:
+    """Return the replicas whose data comes to a device that only the hub picked."""
+    if not draft.is_compose or not draft.plan.is_new_version:
+        return []
+    if len(draft.ground.nodes) == 1:
+        return []
+    loose = {
+        each.name
+        for each in draft.deployment.workloads
+        if not (each.require or each.every)
+        and any(not volume.read_only for volume in each.volumes)
+    }
+    known = {each.before for each in draft.plan.changes}
+    return [
+        each
+        for each in draft.plan.changes
+        if each.workload in loose
+        and (each.kind == "moved" or (each.kind == "new" and each.node not in known))
+    ]
 
 
 def confirm(draft: Draft, *, is_yes: bool, is_shown: bool = False) -> None:

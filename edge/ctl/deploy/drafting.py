@@ -51,6 +51,8 @@ class Content(msgspec.Struct, frozen=True, kw_only=True):
     """The folder it comes from; "" leaves it where it is."""
     given: Mapping[str, bytes] = {}
     """Values of secrets that come with it, by short name."""
+    is_compose: bool = False
+    """Whether it comes from a Compose file, which was written for one machine."""
     is_forced: bool = False
     """Whether it is signed anew although the newest version says the same."""
     refused: Callable[[Clash], EdgeError] = lambda found: EdgeError(found.problem)
@@ -67,6 +69,7 @@ class Draft(msgspec.Struct, frozen=True, kw_only=True):
     ground: Ground
     voters: tuple[Voters, ...] = ()
     """First voters of sites that ``strict`` work comes to."""
+    is_compose: bool = False
 
 
 def learn(opened: Fleet, name: str, workloads: Iterable[Workload]) -> Rows:
@@ -208,6 +211,7 @@ def _planned(
         handout=made,
         ground=ground,
         voters=foreseen.documents,
+        is_compose=content.is_compose,
     )
 
 

@@ -154,6 +154,7 @@ def content(
         together=written.together,
         set=of,
         given=written.given,
+        is_compose=written.section != "workload",
     )
 
 

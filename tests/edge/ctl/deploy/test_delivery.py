@@ -13,9 +13,9 @@ from edge.ctl.deploy.plan import Call
 from edge.ctl.output.exits import Ended, Exit
 from edge.ctl.secrets import holders
 from edge.ctl.secrets.handout import Handout
-from edge.model import Security
+from edge.model import Security, Volume
 from tests.support import builders as a
-from tests.support.drafts import ground, stays, version, view
+from tests.support.drafts import ground, planned, stays, version, view
 
 OLD = version(1, a.workload("web", env={"A": "1"}))
 
@@ -130,3 +130,44 @@ def test_a_thousand_reasons_are_a_few_and_a_number():
         )
     said = str(caught.value)
     assert said.endswith("2; and 997 more; nothing was signed")
+
+
+def composed(now="", nodes=("n1", "n2"), **fields):
+    """Return the draft of a Compose file with a volume, which is to be on n1."""
+    fields = {"volumes": (Volume(source="data", target="/x"),), **fields}
+    new, old = version(2, a.workload("web", **fields)), OLD if now else None
+    found = ground(old, new, *map(view, nodes))
+    plan = planned(found, {"web/web.1": "n1"}, {"web/web.1": now} if now else {})
+    parts = {"deployment": new, "before": old, "plan": plan, "ground": found}
+    return Draft(**parts, handout=Handout(), is_compose=True)
+
+
+@pytest.mark.parametrize(
+    ("now", "said"), [("", "on n1; choose"), ("n2", "leave what it has on n2 behind")]
+)
+def test_data_comes_to_no_device_that_nobody_chose(now, said):
+    """Neither at first, nor when a version does not fit where its data is."""
+    with pytest.raises(Ended, match=said):
+        delivery.refuse_unchosen(composed(now), is_yes=False, advice="choose")
+
+
+def test_who_agrees_is_told_where_the_data_is(answer, capfd):
+    """By --yes, or by the question that follows."""
+    for is_yes in (True, False):
+        delivery.refuse_unchosen(composed(), is_yes=is_yes, advice="")
+        assert "web will keep its data on n1" in capfd.readouterr().err
+
+
+@pytest.mark.parametrize(
+    "made",
+    [
+        composed("n1"),
+        composed(nodes=("n1",)),
+        composed(require={"node": "n1"}),
+        composed(volumes=()),
+        msgspec.structs.replace(composed(), is_compose=False),
+    ],
+)
+def test_nobody_is_asked_where_there_is_nothing_to_choose(made):
+    """Scripts go on deploying what runs, and manifests, which are made for fleets."""
+    delivery.refuse_unchosen(made, is_yes=False, advice="")
