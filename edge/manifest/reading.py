@@ -62,6 +62,7 @@ def parse(text: str, *, file: str = "") -> Manifest:
     if is_together:
         places = [at for _, _, at in tables]
         _refuse_apart([*zip(drafts, places, strict=True)])
+    _refuse_shared_disks(drafts, place, is_together=is_together)
     return Manifest(
         name=DeploymentName(name),
         workloads=tuple(drafts),
@@ -96,7 +97,16 @@ def bound(written: Manifest, node: str, text: str) -> Manifest:
         require = {**template.require, NODE: node}
         template = msgspec.structs.replace(template, require=require)
         drafts.append(replace(each, template=template))
+    _refuse_shared_disks(drafts, place, is_together=written.together)
     return replace(written, workloads=tuple(drafts))
+
+
+def _refuse_shared_disks(drafts: list[Draft], top: Place, *, is_together: bool) -> None:
+    found = [(e.template, top.at("workload", e.name)) for e in drafts if e.disk]
+    if found:
+        from edge.manifest.machines import guests  # noqa: PLC0415 - few have any
+
+        guests.refuse_shared(found, is_together=is_together)
 
 
 def _refuse_apart(drafts: list[tuple[Draft, Place]]) -> None:

@@ -255,6 +255,10 @@ def _refuse_clash(
             problem = f"cannot reload files of {each.name} in two sets: the old one"
             advice = 'would have the new ones; leave `reload` out, or write "canary"'
             raise table.error("strategy", f"{problem} {advice}")
+        if each.disk and each.volumes and template.order == "start-first":
+            problem = f"cannot start a new guest of {each.name} beside the old one"
+            why = f"that has disk {each.volumes[0].source}"
+            raise table.error("order", f'{problem}: {why}; write order = "auto"')
         why = order.clash(each, template)
         if why and strategies.of(template.strategy).has_two_sets:
             raise table.error(*_never_beside(each, template, why))
@@ -274,6 +278,6 @@ def _never_beside(workload: Workload, template: Rollout, why: str) -> tuple[str,
         advice = 'leave it out, or write strategy = "rolling"'
         return "order", f"{problem}; {advice}"
     advice = 'write strategy = "canary" or "rolling"'
-    if workload.failover != "strict":
+    if workload.failover != "strict" and not (workload.disk and workload.volumes):
         advice += ', or order = "start-first" where two copies can share that'
     return "strategy", f"{problem}; {advice}"

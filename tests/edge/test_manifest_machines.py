@@ -94,3 +94,35 @@ def test_differences_have_the_words_of_the_manifest():
     """It has no `image`."""
     other = read(TILL.replace(":4", ":5") + 'qemu = "q.example/q:1"')
     assert [e.path for e in difference.fields(read(TILL), other)] == ["disk", "qemu"]
+
+
+KEPT = TILL + 'volumes = ["data:1GiB"]\n'
+OTHER = KEPT.partition("\n")[2].replace("workload.till", "workload.two")
+TOGETHER, EVERY = "together = true\n", 'every = "*"\n'
+BOUND = 'require = ["node=n1"]\n'
+
+
+@pytest.mark.parametrize(
+    ("text", "problem"),
+    [
+        (TOGETHER + KEPT + "replicas = 2", "disk data to 2 guests"),
+        (KEPT + BOUND + "replicas = 2", "disk data to 2 guests"),
+        (TOGETHER + KEPT + OTHER, "share disk data with till"),
+        (KEPT + EVERY + OTHER + EVERY, "share disk data with till"),
+        (KEPT + BOUND + OTHER + BOUND, "share disk data with till"),
+        (KEPT + '[rollout]\norder = "start-first"', "that has disk data"),
+    ],
+)
+def test_two_guests_of_a_device_never_have_one_disk(text, problem):
+    """QEMU locks it, and the second one would end at each start."""
+    with pytest.raises(ManifestError, match=problem):
+        manifest.parse(text)
+
+
+def test_on_several_devices_each_has_a_disk_of_that_name():
+    """Until a person chooses one device for all."""
+    manifest.parse(KEPT + OTHER)
+    manifest.parse(TOGETHER + KEPT + OTHER.replace("data:", "more:"))
+    text = KEPT + "replicas = 2"
+    with pytest.raises(ManifestError, match="disk data to 2 guests"):
+        manifest.bound(manifest.parse(text), "n1", text)

@@ -3,11 +3,15 @@
 Whatever would act on QEMU where people mean the guest is refused.
 """
 
+from collections.abc import Sequence
+
 from edge import names
 from edge.machines import DISKS, QEMU
 from edge.manifest import references, scalars
-from edge.manifest.fields import Table
+from edge.manifest.fields import Place, Table
 from edge.model import MIB, Volume, Workload
+from edge.placement import slot_kinds
+from edge.placement.values import NODE
 
 MEMORY_MIN = 16 * MIB  # less is a wrong unit
 SERIAL_MAX = 20  # characters of the name that virtio tells a guest
@@ -87,3 +91,34 @@ def check(table: Table, workload: Workload) -> None:
         if not target.startswith("/"):
             problem = f"cannot keep a secret in {target}: {_AS_FILES}"
             raise at("secrets", name).error(f'{problem}; write "/run/secrets/{name}"')
+
+
+def refuse_shared(
+    guests: Sequence[tuple[Workload, Place]], *, is_together: bool
+) -> None:
+    """Raise where two guests would have one disk of one device: QEMU locks it.
+
+    On two devices a name is two disks, and guests with ``hours`` may take turns.
+    """
+    found = [(e, at) for e, at in guests if e.volumes and (e.every or e.replicas)]
+    for index, (one, place) in enumerate(found):
+        most = one.scale.max if one.scale else one.replicas
+        if most > 1 and (is_together or NODE in one.require):
+            problem = f"cannot give disk {one.volumes[0].source} to {most} guests"
+            advice = "write a workload for each, with a disk of its own"
+            raise place.at("replicas").error(f"{problem} of one device: {advice}")
+        for other, _ in found[:index]:
+            both = {e.source for e in one.volumes} & {e.source for e in other.volumes}
+            is_timed = one.hours and other.hours
+            if both and not is_timed and (is_together or _must_meet(one, other)):
+                problem = f"cannot share disk {min(both)} with {other.name}"
+                advice = "one guest uses it at a time; rename one"
+                raise place.at("volumes").error(f"{problem} on one device: {advice}")
+
+
+def _must_meet(one: Workload, other: Workload) -> bool:
+    """Return whether two are bound to the same devices."""
+    if NODE in one.require:
+        return one.require[NODE] == other.require.get(NODE)
+    here, there = ((each.every, each.require, each.sites) for each in (one, other))
+    return here == there and one.every not in {"", slot_kinds.SITE}
