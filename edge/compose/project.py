@@ -162,7 +162,7 @@ def _name(top: Spot, asked: Asked) -> str:
     name = words.name(said.text() if said is not None else asked.name)
     if not name:
         problem = "cannot deploy without a name: write `name: …` at the top"
-        raise ManifestError(problem, file=asked.file)
+        raise ManifestError(f"{problem}, in Latin letters or digits", file=asked.file)
     return name
 
 

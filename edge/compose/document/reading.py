@@ -25,6 +25,7 @@ BLANKS = "\xa0\u2002\u2003\u2009\u202f\u3000"
 LOADER = getattr(yaml, "CSafeLoader", yaml.SafeLoader)
 """libyaml's parser is 20 times faster, and bears tabs where YAML does."""
 _BLANK_TAB = re.compile(r"^[ \t]*\t[ \t]*$", re.MULTILINE)
+_SAYS = re.compile(r"[ \t]*[^ \t\r#]")
 _START = re.compile(r"cannot start any token|violates indentation")
 
 
@@ -59,7 +60,8 @@ def _syntax_error(error: yaml.YAMLError, text: str, file: str) -> ManifestError:
 
 def _lookalike(text: str, lines: list[str], line: int, column: int) -> str:
     """Return what to do about a sign that only looks right, here or a line before."""
-    for at in (line, line - 1):
+    said = (at for at, each in enumerate(lines[:line]) if _SAYS.match(each))
+    for at in (line, max(said, default=-1)):
         for index, sign in enumerate(lines[at] if 0 <= at < len(lines) else ""):
             if sign in BLANKS:
                 return legible.lookalike(text, at + 1, index + 1)

@@ -157,3 +157,9 @@ def test_what_sets_compose_itself_is_named():
     files = {".env": "COMPOSE_FILE=compose.yaml:more.yaml\nCOMPOSE_PROFILES="}
     (told,) = converted(ONE, files).remarks
     assert told == "left out: COMPOSE_FILE: name further files under `include`"
+
+
+def test_a_name_in_other_letters_is_told_which_to_use():
+    """There is one, so "write a name" alone would not help."""
+    with pytest.raises(ManifestError, match="in Latin letters"):
+        converted(f"name: 店\n{ONE}")

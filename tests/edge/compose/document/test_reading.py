@@ -122,3 +122,9 @@ def test_any_text_is_read_or_refused(text):
     """By no other error than ours."""
     with suppress(ManifestError):
         reading.load(text, "a.yaml")
+
+
+def test_a_blank_of_a_web_page_is_named_across_empty_lines():
+    """YAML stumbles only at the next key."""
+    with pytest.raises(ManifestError, match=r"\\xa0"):
+        reading.load("name:\xa0shop\n\nservices:\n  a: b\n", "f")
