@@ -18,7 +18,7 @@ UNITS = {
 # Exposure on systemd's scale, 0 (closed) to 10 (open), as version 252 counts it.
 HIGHEST_EXPOSURE = {
     "edge-hub.service": 2.0,
-    "edge-node.service": 2.1,
+    "edge-node.service": 2.3,
     "edge-guard.service": 1.0,
     "edge-leave.service": 0.9,
 }

@@ -5,7 +5,6 @@ while no job runs.
 """
 
 import asyncio
-import shutil
 import time
 from collections.abc import Callable, Iterable
 
@@ -38,7 +37,7 @@ class Outputs(Struct, kw_only=True):
     def discard(self, folder: str, size: int) -> None:
         """Remove what was too much; its size is known for as long as it is watched."""
         self.sizes[folder] = size
-        shutil.rmtree(folder, ignore_errors=True)
+        run_files.remove(folder)
 
     async def run(self, on_excess: Callable[[], None]) -> None:
         """Count until cancelled."""

@@ -183,7 +183,7 @@ class Runs(Struct, kw_only=True):
                 shutil.rmtree(path, ignore_errors=True)
         for path in Path(self.handed).glob("*"):
             if f"{path.name}+" not in kept:
-                shutil.rmtree(path, ignore_errors=True)
+                run_files.remove(str(path))
         self._records = {s: e for s, e in self._records.items() if s in self._jobs}
 
     def _due(self, replica: Replica) -> Replica:

@@ -1,12 +1,17 @@
-"""Makes, counts and removes what steps of a workflow hand on."""
+"""Makes, counts and removes what steps of a workflow hand on.
+
+A job's files belong to any user, with any mode, and it may change them while we look.
+So no link of it is followed. The daemon may read them all (``CAP_DAC_READ_SEARCH``);
+a folder that it is to empty it makes its own first (``CAP_CHOWN``).
+"""
 
 import os
-import shutil
 import stat
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from pathlib import Path
 
+from edge import files
 from node.containers.config.run_mounts import HANDED_MAX, folder, message, places
 from node.containers.replica import Replica
 
@@ -14,19 +19,21 @@ ANSWER, ANSWER_MAX = "answer", 16 * 1024 * 1024
 BLOCK = 4096
 """Bytes that the smallest file takes on a disk: a million are no small thing."""
 MESSAGE, READABLE = "message", 0o644
-ANYBODY = 0o1777
-"""A program may run as any user."""
+ANYBODY, OPEN_FOLDER = 0o1777, 0o755
+"""A program may run as any user, and the daemon's umask would lock it out."""
+AS_FILE = os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK
+AS_FOLDER = AS_FILE | os.O_DIRECTORY
 
 
 def prepare(root: str, replica: Replica) -> None:
     """Make the folders of an attempt; what an earlier one left is no output."""
     for place, is_written in places(root, replica).values():
         if is_written:
-            shutil.rmtree(place, ignore_errors=True)
+            remove(place)
         path = Path(place)
-        path.mkdir(parents=True, exist_ok=True)
-        if is_written:
-            path.chmod(ANYBODY)
+        if not path.exists():
+            path.mkdir(parents=True, exist_ok=True)
+            path.chmod(ANYBODY if is_written else OPEN_FOLDER)
     if replica.message is not None and replica.attempt is not None:
         run = folder(root, replica.deployment, replica.attempt.run)
         came = Path(message(run, replica.workload.name), MESSAGE)
@@ -40,28 +47,31 @@ def answer(root: str, deployment: str, run: str, workload: str) -> bytes:
     Its program may have put a link there, which means something else on this device.
     """
     place = f"{folder(root, deployment, run)}/{workload}/{ANSWER}"
-    try:
-        descriptor = os.open(place, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK)
-    except OSError:
-        return b""
-    with os.fdopen(descriptor, "rb") as file:
-        is_file = stat.S_ISREG(os.fstat(descriptor).st_mode)
-        return file.read(ANSWER_MAX) if is_file else b""
+    with suppress(OSError):
+        if stat.S_ISREG(os.lstat(place).st_mode):
+            with os.fdopen(os.open(place, AS_FILE), "rb") as file:
+                return file.read(ANSWER_MAX)
+    return b""
 
 
 def size(path: str) -> int:
     """Return the bytes below a folder; counting ends where there are too many."""
-    found, left = 0, [path]
-    while left and found <= HANDED_MAX:
-        with suppress(OSError), os.scandir(left.pop()) as entries:
-            for each in entries:
-                if each.is_dir(follow_symlinks=False):
-                    left.append(each.path)
-                with suppress(OSError):  # its program may have removed it just now
-                    found += max(each.stat(follow_symlinks=False).st_size, BLOCK)
-                if found > HANDED_MAX:
-                    break
+    found = 0
+    for inside, name in _below(path):
+        with suppress(OSError):  # its program may have removed it just now
+            found += max(os.lstat(name, dir_fd=inside).st_size, BLOCK)
+        if found > HANDED_MAX:
+            break
     return found
+
+
+def remove(path: str) -> None:
+    """Remove a folder that no job needs any more, with all in it."""
+    for inside, name in _below(path):
+        with suppress(OSError):  # what stays is tried again with the next run
+            _remove(inside, name)
+    with suppress(OSError):
+        Path(path).rmdir()
 
 
 def keep_only(root: str, deployment: str, runs: Iterable[str]) -> None:
@@ -70,4 +80,57 @@ def keep_only(root: str, deployment: str, runs: Iterable[str]) -> None:
     with suppress(OSError):
         for path in Path(root, deployment).iterdir():
             if str(path) not in kept:
-                shutil.rmtree(path, ignore_errors=True)
+                remove(str(path))
+
+
+def _remove(inside: int, name: str) -> None:
+    is_folder = stat.S_ISDIR(os.lstat(name, dir_fd=inside).st_mode)
+    unlink = os.rmdir if is_folder else os.unlink
+    try:
+        unlink(name, dir_fd=inside)
+    except PermissionError:
+        os.fchown(inside, os.geteuid(), -1)
+        os.fchmod(inside, files.PRIVATE_FOLDER)
+        unlink(name, dir_fd=inside)
+
+
+def _below(path: str) -> Iterator[tuple[int, str]]:
+    """Yield all below a folder by its open folder and its name, the deepest first.
+
+    One folder is open at a time: a job may nest more of them than a path, the stack or
+    our descriptors hold. Where one was moved meanwhile, the walk ends.
+    """
+    try:
+        here = os.open(path, AS_FOLDER)
+    except OSError:
+        return
+    trail: list[tuple[os.stat_result, str, list[str]]] = []
+    try:
+        left = os.listdir(here)  # noqa: PTH208 - of a descriptor
+        while left or trail:
+            if not left:
+                above, name, left = trail.pop()
+                here = _step(here, "..")
+                if not os.path.samestat(os.fstat(here), above):
+                    return
+                yield here, name
+                continue
+            above, name = os.fstat(here), left.pop()
+            try:
+                here = _step(here, name)
+            except OSError:  # a file, or a link
+                yield here, name
+            else:
+                trail.append((above, name, left))
+                left = os.listdir(here)  # noqa: PTH208 - of a descriptor
+    except OSError:
+        return
+    finally:
+        os.close(here)
+
+
+def _step(here: int, name: str) -> int:
+    """Return another folder, open in place of this one."""
+    there = os.open(name, AS_FOLDER, dir_fd=here)
+    os.close(here)
+    return there

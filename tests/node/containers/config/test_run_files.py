@@ -1,5 +1,8 @@
 """What steps of a workflow hand on, on the disk."""
 
+import os
+import subprocess
+
 from msgspec.structs import replace
 
 from node.containers.config import run_files, run_mounts
@@ -46,3 +49,30 @@ def test_only_the_last_runs_keep_theirs(tmp_path):
         "other/r1",
         "web/r2",
     ]
+
+
+def test_no_folder_is_too_deep_to_be_counted_and_removed(tmp_path):
+    """Deeper than a path may be long, and than Python's stack."""
+    out = tmp_path / "out"
+    out.mkdir()
+    here = os.open(out, os.O_RDONLY)
+    for _ in range(1100):
+        os.mkdir("deep", dir_fd=here)
+        above, here = here, os.open("deep", os.O_RDONLY, dir_fd=here)
+        os.close(above)
+    os.close(here)
+    try:
+        assert run_files.size(str(out)) == 1100 * run_files.BLOCK
+        run_files.remove(str(out))
+        assert not out.exists()
+    finally:  # pytest could not
+        subprocess.run(["rm", "-rf", str(out)], check=True)
+
+
+def test_only_a_file_is_an_answer(tmp_path):
+    """No folder, and no link."""
+    (tmp_path / "web/m1/web/answer").mkdir(parents=True)
+    (tmp_path / "web/m2/web").mkdir(parents=True)
+    (tmp_path / "web/m2/web/answer").symlink_to(__file__)
+    for run in ("web/web@m1", "web/web@m2"):
+        assert not run_files.answer(str(tmp_path), "web", run, "web")
