@@ -1,7 +1,8 @@
 """The jobs of this device: their records on disk, and what each of them needs now.
 
 One file for each slot. A record is written before anybody acts on it; while the disk
-refuses, nothing is started.
+refuses, nothing is started. A step that others follow is over only when what it hands
+on is on the disk; a power cut before that has interrupted it, whatever Podman says.
 """
 
 import shutil
@@ -52,6 +53,9 @@ class Tell(Protocol):
 DISK_AGAIN = 10.0
 """Seconds until a disk that refused is tried again."""
 DAMAGED, INBOXES = ".damaged", "messages"
+BOOT = ".boot"
+"""Beside the record of a step: in which boot its last attempt was begun."""
+BOOT_ID = "/proc/sys/kernel/random/boot_id"
 
 
 class Runs(Struct, kw_only=True):
@@ -77,7 +81,11 @@ class Runs(Struct, kw_only=True):
     stands: dict[str, Stand] = field(default_factory=dict)
     """By slot, as of the last turn."""
     outputs: Outputs = field(default_factory=Outputs)
+    boot: str = field(default_factory=lambda: files.glance(BOOT_ID))
+    """Tells this start of the device from all others."""
     _jobs: dict[Slot, Job] = field(default_factory=dict)
+    _needed: frozenset[str] = frozenset()
+    """Jobs whose output a step reads, by name."""
     _records: dict[Slot, JobRecord] = field(default_factory=dict)
     _inboxes: dict[Slot, Inbox] = field(default_factory=dict)
     _refused: set[Slot] = field(default_factory=set)
@@ -101,6 +109,9 @@ class Runs(Struct, kw_only=True):
         if not jobs and not self._jobs:
             return found
         self._jobs = dict(self._in_order(jobs.values()))
+        self._needed = frozenset(
+            f"{each.deployment}/{name}" for each in found for name in each.inputs
+        )
         seen = list(containers)
         self.stands = {}
         for slot, job in self._jobs.items():
@@ -124,6 +135,8 @@ class Runs(Struct, kw_only=True):
         Raises `StoreError` where that cannot be: then it must not be started.
         """
         if slot in self._jobs:
+            if self._hands_on(slot) and self._begun_in(slot) != self.boot:
+                files.write(Path(f"{self._path(slot)}{BOOT}"), self.boot.encode())
             now = replace(self.now(), container=None)
             self._write(slot, course.begun(self._record(slot), version, now))
 
@@ -253,6 +266,8 @@ class Runs(Struct, kw_only=True):
     def _follow(self, slot: Slot, job: Job, moment: JobMoment) -> None:
         before = self._record(slot)
         found = course.turn(before, job, moment)
+        if self._waits_for_disk(slot, found.record, moment):
+            return
         if found.record != before:
             is_running = moment.container is not None and moment.container.is_running
             if moment.handed > run_mounts.HANDED_MAX and not is_running:
@@ -272,6 +287,33 @@ class Runs(Struct, kw_only=True):
             self._sweep(job.name.partition("/")[0])
         for each in found.told:
             self.tell("run", slot, each.text, **each.parts)
+
+    def _waits_for_disk(self, slot: Slot, after: JobRecord, moment: JobMoment) -> bool:
+        """Return whether a run would be over before what it hands on is safe."""
+        run, folder = self._record(slot).open, self._output(slot)
+        is_over = run is not None and (not after.open or after.open.name != run.name)
+        has_any = 0 < moment.handed <= run_mounts.HANDED_MAX
+        if not (is_over and has_any and self._hands_on(slot)):
+            return False
+        if folder in self.outputs.saved:
+            return False
+        self.outputs.save_soon(folder)
+        return True
+
+    def _has_lost_output(self, slot: Slot) -> bool:
+        """Return whether the disk may lack some of what an ended attempt handed on."""
+        folder = self._output(slot)
+        if not (folder and self._hands_on(slot)):
+            return False
+        if problem := self.outputs.saved.get(folder):
+            self.tell("failed", "store", problem)
+        return bool(problem) or self._begun_in(slot) not in {"", self.boot}
+
+    def _hands_on(self, slot: Slot) -> bool:
+        return self._jobs[slot].name in self._needed
+
+    def _begun_in(self, slot: Slot) -> str:
+        return files.glance(f"{self._path(slot)}{BOOT}")
 
     def _sweep(self, deployment: str) -> None:
         """Remove what was handed on in runs that are over and followed by others."""
@@ -299,6 +341,8 @@ class Runs(Struct, kw_only=True):
             default=None,
         )
         is_running = container is not None and container.is_running
+        if not is_running and self._has_lost_output(slot):
+            container = None  # how it ended counts for nothing
         now = replace(self.now(), handed=self._handed(slot, is_running=is_running))
         if container is None or not container.is_lost:
             self._gone.pop(slot, None)

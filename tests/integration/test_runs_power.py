@@ -2,9 +2,11 @@
 
 A process runs a workflow again and again, its records on an ext4 that loses its power.
 What it has started and finished is noted outside of that disk. After each cut, another
-device goes on with what is left.
+device goes on with what is left. Each step hands on files, which nobody syncs but the
+daemon.
 """
 
+import asyncio
 import os
 import signal
 import subprocess
@@ -20,9 +22,12 @@ import pytest
 
 from edge.model import Run
 from edge.names import Slot
-from node.containers.actions import Start
+from node.containers.actions import Create, Start
+from node.containers.config import run_files, run_mounts
 from node.containers.replica import Replica
+from node.device import checksum
 from node.reconcile import outcome
+from node.runs import record
 from tests.integration.test_files_power import Machine, machine, stand_still
 from tests.node.reconcile.test_run_step import JobDevice
 from tests.support.replicas import a_replica, a_workload, exited
@@ -32,6 +37,7 @@ RETRIES = 1
 STEPS = {"collect": (), "send": ("collect",), "mail": ("send",)}
 LONGEST_LIFE = 0.05  # seconds between two cuts: some tens of turns
 LATER = 100.0  # seconds: longer than any pause between two attempts
+FILES = ("file", "folder/file")
 LIFE = "import sys; from tests.integration.test_runs_power import live; live(sys.argv)"
 
 
@@ -48,6 +54,19 @@ def flow(version: int) -> list[Replica]:
     ]
 
 
+def made(handed: str, run: str) -> dict[Path, str]:
+    """Return the files that a step of a run hands on, and what is in them."""
+    step = run.partition("/")[2].partition("@")[0]
+    folder = Path(run_mounts.folder(handed, "web", run), step)
+    return {folder / name: f"{name} of {run}\n" * 300 for name in FILES}
+
+
+def check(handed: str, run: str) -> None:
+    """Raise unless all is there that a step handed on."""
+    for path, text in made(handed, run).items():
+        assert path.read_text() == text, f"{path} is not what was written"
+
+
 class Living(JobDevice):
     """A device whose programs end as they like; ``note`` says so to somebody else."""
 
@@ -55,17 +74,30 @@ class Living(JobDevice):
         super().__init__(folder)
         self.rng, self.note = rng, note
 
+    def program(self, run: str) -> None:
+        """Do what a step does: read what came in, and hand something on."""
+        step, _, shared = run.removeprefix("web/").partition("@")
+        for before in STEPS[step]:
+            check(self.runs.handed, f"web/{before}@{shared}")
+        for path, text in made(self.runs.handed, run).items():
+            path.parent.mkdir(exist_ok=True)
+            path.write_text(text)
+
     def turn(self, version: int) -> bool:
         """Look and act once; return whether the version is over."""
         plan = self.look(*flow(version))
         for chain in plan.chains:
             for action in chain.actions:
+                if isinstance(action, Create):
+                    run_files.prepare(self.runs.handed, action.replica)
                 if isinstance(action, Start):
                     self.runs.begin(action.slot, action.version)
                     run = self.runs.known(Slot(action.slot)).runs[-1]
                     self.note(f"started {run.name}")
+                    self.program(run.name)
                 self.model.perform(action)
             self.history = outcome.performed(self.history, chain, self.now)
+        asyncio.run(self.runs.outputs.save())
         for each in list(self.model.containers.values()):
             if each.is_running and self.rng.random() < 0.5:
                 code = self.rng.choice((0, 0, 0, 1))
@@ -119,16 +151,36 @@ def cut_often(machine: Machine, folder: Path, cuts: int) -> int:
     """Cut the power so many times; return how often work was in the middle."""
     seed = int.from_bytes(os.urandom(4))
     print(f"seed {seed}")
-    rng, notes, broken = Random(seed), folder / "notes", 0
+    rng, notes, broken, outputs = Random(seed), folder / "notes", 0, 0
     with living(machine, notes, seed) as process:
         for _ in range(cuts):
             time.sleep(rng.uniform(0, LONGEST_LIFE))
+            assert process.poll() is None, "the device failed"
             stand_still(process)
             lines = notes.read_text().splitlines()
             with machine.booted() as disk:
+                outputs += read_all(disk)
                 broken += go_on(disk, lines, rng)
             process.send_signal(signal.SIGCONT)
+    print(f"{cuts} cuts, {broken} in the middle of work, {outputs} outputs read")
+    assert outputs
     return broken
+
+
+def read_all(disk: Path) -> int:
+    """Read each record, and the outputs that steps may still need; count these."""
+    last: dict[str, record.Past] = {}
+    for name in STEPS:
+        content = checksum.read(disk / f"web+{name}.1", at_most=record.RECORD_MAX)
+        assert content or not (disk / f"web+{name}.1").exists()
+        if content and (runs := record.decode(content).runs):
+            last[name] = runs[-1]
+    assert not list(disk.glob("*.damaged"))
+    needed = {each for before in STEPS.values() for each in before}
+    done = [e for name, e in last.items() if name in needed and e.state == "done"]
+    for each in done:
+        check(str(disk / "handed"), each.name)
+    return len(done)
 
 
 def go_on(disk: Path, lines: list[str], rng: Random) -> bool:
@@ -139,6 +191,7 @@ def go_on(disk: Path, lines: list[str], rng: Random) -> bool:
     version = next(int(name) for kind, _, name in reversed(before) if kind == "version")
     again: list[str] = []
     device = Living(disk, rng, again.append)
+    device.runs.boot = "the next"
     device.now += 10 * LATER
     for _ in range(40):
         if device.turn(version):
@@ -153,7 +206,7 @@ def go_on(disk: Path, lines: list[str], rng: Random) -> bool:
 
 
 def test_no_cut_makes_a_job_run_too_often(machine, tmp_path):
-    """Nor repeats a step that was done, nor leaves a record that nobody can read."""
+    """Nor repeats a step that was done, nor leaves a record or an output unreadable."""
     assert cut_often(machine, tmp_path, 30)
 
 

@@ -24,6 +24,9 @@ class SimRuns(Runs, kw_only=True):
     def _handed(self, slot: Slot, *, is_running: bool) -> int:  # noqa: ARG002 - as the real one
         return 0
 
+    def _hands_on(self, slot: Slot) -> bool:  # noqa: ARG002 - as the real one
+        return False
+
     def _sweep(self, deployment: str) -> None:
         """Nothing was handed on."""
 

@@ -1,4 +1,4 @@
-"""Makes, counts and removes what steps of a workflow hand on.
+"""Makes, counts, saves and removes what steps of a workflow hand on.
 
 A job's files belong to any user, with any mode, and it may change them while we look.
 So no link of it is followed. The daemon may read them all (``CAP_DAC_READ_SEARCH``);
@@ -12,6 +12,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from edge import files
+from edge.errors import StoreError
 from node.containers.config.run_mounts import HANDED_MAX, folder, message, places
 from node.containers.replica import Replica
 
@@ -23,6 +24,8 @@ ANYBODY, OPEN_FOLDER = 0o1777, 0o755
 """A program may run as any user, and the daemon's umask would lock it out."""
 AS_FILE = os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK
 AS_FOLDER = AS_FILE | os.O_DIRECTORY
+OURS_ABOVE = 4
+"""Folders above an output: of its run, of its deployment, of all, of the daemon."""
 
 
 def prepare(root: str, replica: Replica) -> None:
@@ -63,6 +66,23 @@ def size(path: str) -> int:
         if found > HANDED_MAX:
             break
     return found
+
+
+def save(path: str) -> None:
+    """Have what a job left outlive a power cut; raise `StoreError`."""
+    try:
+        for inside, name in _below(path):
+            mode = os.lstat(name, dir_fd=inside).st_mode
+            if stat.S_ISREG(mode) or stat.S_ISDIR(mode):
+                descriptor = os.open(name, AS_FILE, dir_fd=inside)
+                try:
+                    os.fsync(descriptor)
+                finally:
+                    os.close(descriptor)
+        for each in (Path(path), *Path(path).parents[:OURS_ABOVE]):
+            files.sync_folder(each)
+    except OSError as error:
+        raise StoreError(f"cannot save {path}: {error.strerror}") from error
 
 
 def remove(path: str) -> None:

@@ -1,5 +1,6 @@
 """The records of jobs on a disk that may be full or damaged."""
 
+import asyncio
 from pathlib import Path
 
 import pytest
@@ -171,3 +172,57 @@ def test_a_job_that_floods_its_output_is_killed_and_the_room_given_back(runs):
     finish(runs, due)
     assert "more than 64 MiB" in runs.stands[SLOT].reason
     assert not folder.exists()
+
+
+def ended_step(runs: Runs):
+    """Have a step end that hands something on; return how to look at its run."""
+    first = a_replica(workload=a_workload(run=Run()))
+    then = a_workload(name="send", needs=("web",), run=Run())
+    flow = [first, a_replica("web/send.1", inputs=("web",), workload=then)]
+    due, _ = runs.turn(flow, (), frozenset(), {})
+    runs.begin(SLOT, 1)
+    Path(runs.handed, "web/r1/web").mkdir(parents=True)
+    Path(runs.handed, "web/r1/web/file").write_text("collected")
+    ended = exited(a_container(due), 0, attempt=due.attempt, started_at=1, exited_at=2)
+
+    def state(runs: Runs) -> str:
+        runs.turn(flow, [ended], frozenset(), {})
+        return runs.known(SLOT).runs[-1].state
+
+    return state
+
+
+def test_a_step_is_done_when_its_output_is_saved(runs):
+    """The daemon's loop does not wait for the disk; its restart changes nothing."""
+    state = ended_step(runs)
+    again = replace(runs, _records={})
+    assert state(again) == "running"
+
+    async def saved() -> None:
+        woken = asyncio.Event()
+        async with asyncio.timeout(10), asyncio.TaskGroup() as group:
+            saving = group.create_task(again.outputs.run(woken.set))
+            await woken.wait()
+            saving.cancel()
+
+    asyncio.run(saved())
+    assert state(again) == "done"
+
+
+def test_a_step_that_ended_just_before_a_power_cut_is_interrupted(runs):
+    """Podman remembers its exit code, and its files may be empty."""
+    state = ended_step(runs)
+    again = replace(runs, _records={}, boot="another")
+    state(again)
+    asyncio.run(again.outputs.save())
+    assert state(again) == "interrupted"
+
+
+def test_a_step_whose_output_cannot_be_saved_is_not_done(runs, told):
+    """People are told why."""
+    state = ended_step(runs)
+    state(runs)
+    Path(runs.handed).rename(f"{runs.handed}.gone")
+    asyncio.run(runs.outputs.save())
+    assert state(runs) == "interrupted"
+    assert any(each.startswith("failed store cannot save") for each in told)
