@@ -11,7 +11,6 @@ from random import Random
 from msgspec import Struct
 
 from edge.errors import StoreError
-from edge.model import MESSAGE_MAX
 from edge.mqtt.client import Broker, Disconnected, Message, Settings
 from edge.mqtt.dial import Way
 from node.functions.places import BrokerPlace
@@ -70,18 +69,12 @@ class Listening(Struct, frozen=True, kw_only=True):
 
     async def _keep(self, message: Message) -> None:
         """Return when a message is on disk; then the broker forgets it."""
-        payload = message.payload[:MESSAGE_MAX]
-        is_whole = len(payload) == len(message.payload)
         while True:
             try:
-                number = self.inbox.put(message.topic, payload)
+                self.inbox.put(message.topic, message.payload)
                 break
             except StoreError as error:
                 self.says(str(error))
                 await asyncio.sleep(LOOK_EVERY)
-        if is_whole:
-            self.says("")
-        else:
-            self.inbox.close(number, is_done=False)
-            self.says(f"a message had more than {MESSAGE_MAX // 1024} KiB: set aside")
+        self.says("")
         self.came()

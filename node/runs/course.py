@@ -12,7 +12,7 @@ Rules:
 - While one runs, the next is skipped. What was missed is told, not caught up with.
 - Without a clock that was set, no schedule runs.
 - Messages have their runs one after the other, about one in a second: each costs a
-  process, and writes to flash.
+  process, and writes to flash. That of one which is too large fails without a start.
 
 A pure machine: `turn` returns the record to write before anybody acts on it.
 """
@@ -23,7 +23,7 @@ from msgspec import Struct, field
 from msgspec.structs import replace
 
 from edge.events.parts import DeviceParts
-from edge.model import MIB, Run
+from edge.model import MESSAGE_MAX, MIB, Run
 from edge.runs import schedule
 from node.containers.config.run_mounts import HANDED_MAX
 from node.containers.replica import Attempt, Container
@@ -43,6 +43,7 @@ PACE = 0.5
 OVER = frozenset({"exited", "stopped"})
 INTERRUPTED = "interrupted"
 TOO_MUCH = f"it handed on more than {HANDED_MAX // MIB} MiB: write that into a volume"
+TOO_LARGE = f"its message has more than {MESSAGE_MAX // 1024} KiB: send a smaller one"
 
 
 class Job(Struct, frozen=True, kw_only=True):
@@ -64,6 +65,7 @@ class Job(Struct, frozen=True, kw_only=True):
     """Of a ``strict`` job: what the voters wrote down last, None until we know."""
     letter: int = 0
     """The number of the message that is next, 0 for none."""
+    is_letter_too_large: bool = False
     trouble: str = ""
     """Why no message can come, as a sentence."""
     step: StepState | None = None
@@ -320,6 +322,9 @@ class _Course(Struct, kw_only=True):
         if is_next and not self.record.knows(name):
             run = Past(name=name, version=job.version, letter=number)
             self.record = self.record.having(run)
+            if job.is_letter_too_large:
+                self._tell_end(run, "failed", f"failed: {TOO_LARGE}")
+                self._close(replace(run, state="failed", reason=TOO_LARGE))
 
     def schedule(self) -> None:
         """Open a run that is due by the clock; skip it while another one runs."""

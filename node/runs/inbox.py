@@ -17,6 +17,8 @@ WAITING_MAX, BYTES_MAX = 1_000, 16 * 1024 * 1024
 """Messages, and bytes of all, that wait; then the sender keeps the others."""
 FAILED_MAX = 100
 FAILED = "failed"
+TOPIC_MAX = 65_535
+"""Bytes, as MQTT has it."""
 
 
 class Letter(Struct, frozen=True, kw_only=True):
@@ -26,6 +28,12 @@ class Letter(Struct, frozen=True, kw_only=True):
     topic: str
     """"" for one that came over HTTP, or with a call."""
     payload: bytes
+    """Of one that is too large: its beginning, one byte more than is allowed."""
+
+    @property
+    def is_too_large(self) -> bool:
+        """Return whether no function gets it."""
+        return len(self.payload) > MESSAGE_MAX
 
 
 class Inbox:
@@ -52,12 +60,18 @@ class Inbox:
         size = sum(self._waiting.values())
         return len(self._waiting) >= WAITING_MAX or size >= BYTES_MAX
 
+    def is_too_large(self, number: int) -> bool:
+        """Return whether a message that waits is one that no function gets."""
+        may_be = self._waiting.get(number, 0) > MESSAGE_MAX
+        letter = self.read(number) if may_be else None
+        return letter is not None and letter.is_too_large
+
     def put(self, topic: str, payload: bytes) -> int:
         """Keep a message and return its number; raise `StoreError`."""
         if self.is_full:
             raise StoreError(f"cannot take more messages: {len(self._waiting)} wait")
         number = self._last + 1
-        content = topic.encode() + b"\n" + payload
+        content = topic.encode() + b"\n" + payload[: MESSAGE_MAX + 1]
         files.write(self._path(number), content)
         self._last = number
         self._waiting[number] = len(content)
@@ -65,7 +79,7 @@ class Inbox:
 
     def read(self, number: int) -> Letter | None:
         """Return a message, None for one that is gone."""
-        most = MESSAGE_MAX + len("\n") + 4 * 1024
+        most = TOPIC_MAX + len("\n") + MESSAGE_MAX + 1
         for folder in (self._folder, self._failed):
             content = files.read(folder / _name(number), at_most=most)
             if content is not None:

@@ -174,6 +174,8 @@ class Runs(Struct, kw_only=True):
         letter = self.inbox(slot).read(number) if number else None
         if letter is None:
             raise ConfigError(f"cannot run {name} again: its message is not kept here")
+        if letter.is_too_large:
+            raise ConfigError(f"cannot run {name} again: {course.TOO_LARGE}")
         return Message(topic=letter.topic, payload=letter.payload)
 
     def run(self, slot: Slot, name: str) -> Past | None:
@@ -250,11 +252,14 @@ class Runs(Struct, kw_only=True):
             for each in here:
                 name = each.workload.name
                 leads = first.get(flow.first(name))
+                letter = self._letter(each)
+                is_large = bool(letter) and self.inbox(each.slot).is_too_large(letter)
                 yield (
                     each.slot,
                     replace(
                         _job(each, self.node),
-                        letter=self._letter(each),
+                        letter=letter,
+                        is_letter_too_large=is_large,
                         trouble=self.troubles.get(each.slot, ""),
                         first=leads.workload.run if leads else None,
                         step=flow.state(name) if each.inputs else None,

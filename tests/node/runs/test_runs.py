@@ -7,7 +7,7 @@ import pytest
 from msgspec.structs import replace
 
 from edge.errors import ConfigError, StoreError
-from edge.model import Run
+from edge.model import MESSAGE_MAX, Run
 from node.containers.replica import Message
 from node.runs.runs import Runs
 from tests.support.replicas import a_container, a_replica, a_workload, exited
@@ -226,3 +226,16 @@ def test_a_step_whose_output_cannot_be_saved_is_not_done(runs, told):
     asyncio.run(runs.outputs.save())
     assert state(runs) == "interrupted"
     assert any(each.startswith("failed store cannot save") for each in told)
+
+
+def test_a_message_that_is_too_large_is_a_failed_run_without_a_start(runs, told):
+    """Nobody gets a part of it; the next one runs, as large as it may be."""
+    runs.inbox(SLOT).put("t" * 5000, bytes(2 * MESSAGE_MAX))
+    runs.inbox(SLOT).put("t", bytes(MESSAGE_MAX))
+    again, run = replace(runs, _inboxes={}), Run(http=8095, retries=3)
+    assert look(again, run).attempt is None
+    assert "web/web@m1 failed: its message has more than 256 KiB" in told[0]
+    later = replace(again, clock=lambda: 2000.0)
+    assert look(later, run).message.payload == bytes(MESSAGE_MAX)
+    with pytest.raises(ConfigError, match="again: its message has more than 256 KiB"):
+        later.message_of(SLOT, "web/web@m1")

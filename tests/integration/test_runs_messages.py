@@ -1,0 +1,59 @@
+"""Messages of a real Mosquitto on their way to becoming runs."""
+
+import asyncio
+import shutil
+import subprocess
+from collections.abc import AsyncIterator, Iterator
+from contextlib import asynccontextmanager
+
+import pytest
+
+from edge.model import MESSAGE_MAX
+from node.functions.listening import Listening
+from node.functions.places import BrokerPlace
+from node.runs.inbox import Inbox
+from tests.support.broker_site import HOST, eventually, free_port
+
+
+@pytest.fixture
+def port() -> Iterator[int]:
+    """That of a broker which only this machine reaches."""
+    port = free_port()
+    program = shutil.which("mosquitto") or "/usr/sbin/mosquitto"
+    with subprocess.Popen([program, "-p", str(port)]) as broker:
+        yield port
+        broker.kill()
+
+
+@asynccontextmanager
+async def listening(port: int, inbox: Inbox) -> AsyncIterator[list[str]]:
+    """Listen for a function; yield what is said to be in its way."""
+    said: list[str] = []
+    ear = Listening(
+        client_id="web/web.1 on n1",
+        topic="press",
+        inbox=inbox,
+        where=lambda: BrokerPlace(HOST, port),
+        came=lambda: None,
+        says=said.append,
+    )
+    async with asyncio.TaskGroup() as group:
+        task = group.create_task(ear.run())
+        await eventually(lambda: "" in said)
+        yield said
+        task.cancel()
+
+
+async def publish(port: int, payload: bytes) -> None:
+    """Return when the broker has a message."""
+    words = f"mosquitto_pub -h {HOST} -p {port} -t press -q 1 -s".split()
+    await asyncio.to_thread(subprocess.run, words, input=payload, check=True)
+
+
+async def test_a_message_that_is_too_large_waits_for_its_run(port, tmp_path):
+    """And is in nobody's way."""
+    inbox = Inbox(tmp_path / "inbox")
+    async with listening(port, inbox) as said:
+        await publish(port, bytes(MESSAGE_MAX + 1000))
+        await eventually(lambda: inbox.is_too_large(1))
+        assert not said[-1]
