@@ -370,6 +370,11 @@ class Agent:
         """Forget what was computed from places, revisions, trials and secrets."""
         self._wanted, self._standbys = None, None
 
+    def deployed(self) -> tuple[str, ...]:
+        """Return the deployments that have not ended; one that is damaged has not."""
+        missing = (each.rpartition("/")[2] for each in self.device.store.missing)
+        return (*self.ledger.deployments, *missing)
+
     def untouchable(self) -> frozenset[str]:
         """Return slots whose signed revision was lost: their containers are let be."""
         lost = {

@@ -1,7 +1,8 @@
 """Takes messages of a site's broker, for one function.
 
 One is acknowledged when it is on disk. While the inbox is full, the broker keeps the
-others; so it does while this device is away.
+others; so it does while this device is away. What it kept for a deployment of the same
+name that has ended is dropped.
 """
 
 import asyncio
@@ -52,7 +53,7 @@ class Listening(Struct, frozen=True, kw_only=True):
             port=way.port,
             through=Way(*way),
             client_id=self.client_id,
-            clean_start=False,
+            clean_start=self.inbox.is_new,
             session_for=KEPT_FOR,
         )
         async with Broker(settings, rng=Random()) as broker:  # noqa: S311 - no secret
@@ -65,6 +66,7 @@ class Listening(Struct, frozen=True, kw_only=True):
                         self.says(f"cannot hear its broker: {event.reason}")
                         return
                     case _:
+                        self.inbox.open()
                         self.says("")
 
     async def _keep(self, message: Message) -> None:

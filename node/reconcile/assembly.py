@@ -130,7 +130,5 @@ def _runs(supplies: Supplies) -> Runs:
         woken=supplies.bell.plan,
         write_down=supplies.write_down,
     )
-    # What is damaged is no deployment that has ended.
-    missing = (each.rpartition("/")[2] for each in device.store.missing)
-    runs.only((*agent.ledger.deployments, *missing))
+    runs.only(agent.deployed())
     return runs

@@ -142,6 +142,7 @@ class Work(Struct, kw_only=True):
             return self.clock() + PODMAN_AGAIN
         now, here = self.clock(), self._sighting.containers
         newer = self.runs.turn(newer, here, self._flight.uncertain, self._history)
+        self.runs.only(self.agent.deployed())
         newer = order.held_back(self._in_hours(newer), self.statuses)
         # Where both copies ask for one container, the newer one's check is the last.
         replicas = (*older, *newer)

@@ -4,6 +4,7 @@ Whoever sent one may forget it when `put` returns. What failed for good is kept 
 the last hundred, for people who look why and run it once more.
 """
 
+from contextlib import suppress
 from pathlib import Path
 
 from msgspec import Struct
@@ -43,6 +44,8 @@ class Inbox:
         """Take up what is there; numbers up to ``after`` had their runs already."""
         self._folder = folder
         self._failed = folder / FAILED
+        self.is_new = not folder.exists()
+        """Whether nobody has listened for it yet, since its function was deployed."""
         files.sweep(folder)
         names = (each.name for each in folder.glob("[0-9]*"))
         self._waiting = {int(e): (folder / e).stat().st_size for e in sorted(names)}
@@ -59,6 +62,12 @@ class Inbox:
         """Return whether no more is taken in for now."""
         size = sum(self._waiting.values())
         return len(self._waiting) >= WAITING_MAX or size >= BYTES_MAX
+
+    def open(self) -> None:
+        """Remember that somebody listens: what a broker keeps from now on is ours."""
+        self.is_new = False
+        with suppress(OSError):  # then the first message makes it
+            files.make_folder(self._folder)
 
     def is_too_large(self, number: int) -> bool:
         """Return whether a message that waits is one that no function gets."""

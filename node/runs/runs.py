@@ -5,7 +5,6 @@ refuses, nothing is started. A step that others follow is over only when what it
 on is on the disk; a power cut before that has interrupted it, whatever Podman says.
 """
 
-import shutil
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from collections.abc import Set as AbstractSet
 from contextlib import suppress
@@ -18,7 +17,7 @@ from msgspec.structs import replace
 from edge import files
 from edge.errors import ConfigError, StoreError, WireError
 from edge.events.parts import DeviceParts
-from edge.names import Slot
+from edge.names import Slot, deployment_of
 from edge.runs import needs
 from edge.runs.needs import Need
 from node.containers.config import run_files, run_mounts
@@ -188,18 +187,22 @@ class Runs(Struct, kw_only=True):
         return self._record(slot)
 
     def only(self, deployments: Iterable[str]) -> None:
-        """Forget the jobs of deployments that have ended."""
-        kept = tuple(f"{each}+" for each in deployments)
+        """Forget the jobs of deployments that have ended, and all they left.
+
+        A job that is elsewhere for now loses nothing: it may come back to its messages.
+        """
+        kept = {*deployments, *map(deployment_of, self._jobs)}
         for path in self.folder.glob("*+*"):
-            if not path.name.startswith(kept):
-                files.remove(path)
-        for path in (self.folder / INBOXES).glob("*+*"):
-            if not path.name.startswith(kept):
-                shutil.rmtree(path, ignore_errors=True)
-        for path in Path(self.handed).glob("*"):
-            if f"{path.name}+" not in kept:
+            if path.name.partition("+")[0] not in kept:
+                with suppress(StoreError):  # the next turn tries again
+                    files.remove(path)
+        for path in (*self.folder.glob(f"{INBOXES}/*+*"), *Path(self.handed).glob("*")):
+            if path.name.partition("+")[0] not in kept:
                 run_files.remove(str(path))
-        self._records = {s: e for s, e in self._records.items() if s in self._jobs}
+        for slot in {*self._records, *self._inboxes}:
+            if deployment_of(slot) not in kept:
+                self._records.pop(slot, None)
+                self._inboxes.pop(slot, None)
 
     def _due(self, replica: Replica) -> Replica:
         """Return a job with what it is to run now, and what comes in."""

@@ -153,7 +153,9 @@ def test_a_workflow_survives_a_power_cut_in_its_second_step(lab: Lab) -> None:
     (run,) = {e["run"].partition("@")[2] for e in lab.rows("runs", "evening")}
     assert f"evening/send@{run}" in log("mail")
     assert log("send").splitlines() == ["collected", "collected", "x"]
+    assert list(lab.state.rglob("handed/evening"))
     lab.edgectl("delete", "evening")
+    wait(lambda: not list(lab.state.rglob("handed/evening")), "its outputs to go")
 
 
 def test_a_shop_rests_outside_of_its_hours(lab: Lab) -> None:

@@ -57,3 +57,18 @@ async def test_a_message_that_is_too_large_waits_for_its_run(port, tmp_path):
         await publish(port, bytes(MESSAGE_MAX + 1000))
         await eventually(lambda: inbox.is_too_large(1))
         assert not said[-1]
+
+
+async def test_what_the_broker_kept_is_for_the_same_deployment_only(port, tmp_path):
+    """A restart loses nothing; after a deletion nothing old is run."""
+    async with listening(port, Inbox(tmp_path / "inbox")):
+        pass
+    await publish(port, b"while it was away")
+    async with listening(port, inbox := Inbox(tmp_path / "inbox")):
+        await eventually(lambda: inbox.first == 1)
+    shutil.rmtree(tmp_path / "inbox")
+    await publish(port, b"while it was deleted")
+    async with listening(port, inbox := Inbox(tmp_path / "inbox")):
+        await publish(port, b"new")
+        await eventually(lambda: inbox.first == 1)
+    assert inbox.read(1).payload == b"new"

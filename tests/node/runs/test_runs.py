@@ -110,10 +110,28 @@ def test_a_call_hands_a_function_its_message(runs):
 def test_the_records_of_ended_deployments_go(runs, tmp_path):
     """And no others."""
     look(runs)
+    runs.only([])  # it still has its place here
+    runs.turn([], (), frozenset(), {})
     runs.only(["web"])
     assert list((tmp_path / "runs").iterdir())
     runs.only(["web-shop"])
     assert not list((tmp_path / "runs").iterdir())
+
+
+def test_messages_go_with_their_deployment_and_not_with_their_replica(runs):
+    """That may come back; a deployment of the same name is another one."""
+    function = Run(http=8095)
+    runs.inbox(SLOT).put("", b"accepted")
+    look(runs, function)
+    Path(runs.handed, "web/m1/web").mkdir(parents=True)
+    runs.turn([], (), frozenset(), {})
+    runs.only(["web"])
+    assert look(runs, function).message.payload == b"accepted"
+    runs.turn([], (), frozenset(), {})
+    runs.only([])
+    assert not list(Path(runs.handed).iterdir())
+    assert look(runs, function).attempt is None
+    assert runs.inbox(SLOT).is_new
 
 
 def test_what_runs_for_ever_is_left_as_it_is(runs, tmp_path):
