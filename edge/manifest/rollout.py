@@ -44,6 +44,8 @@ KEYS = {
     "min_healthy_time": "write healthy_for",
     "parallelism": "write max_unavailable",
 }
+OWN_ZONES = frozenset({"localtime", "posixrules"})
+"""Files among the time zones that each machine sets for itself."""
 WINDOW_KEYS = {
     **{field.name: "" for field in msgspec.structs.fields(Window)},
     "cron": "write opens",
@@ -229,6 +231,9 @@ def _opens(value: object) -> str:
 def zone(value: object) -> str:
     """Return the name of a time zone that is known here."""
     text = scalars.text(value, scalars.SHORT_MAX)
+    if text.rpartition("/")[2] in OWN_ZONES:
+        problem = "it differs from device to device"
+        raise wrong(text, f'{problem}, write a time zone such as "Europe/Berlin"')
     if not windows.is_zone(text):
         raise wrong(text, 'no such time zone, write one such as "Europe/Berlin"')
     return text

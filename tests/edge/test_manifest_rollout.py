@@ -263,6 +263,8 @@ def test_a_window_needs_no_more_than_two_fields() -> None:
             ".zone",
             "no such time zone",
         ),
+        ('opens = "0 2 * * *", lasts = "1h", zone = "localtime"', ".zone", "differs"),
+        ('opens = "0 2 * * *", lasts = "1h", zone = "posixrules"', ".zone", "differs"),
         (
             'opens = "0 2 * * *", lasts = "1h", spread = "1h"',
             ".spread",
