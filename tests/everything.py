@@ -21,6 +21,7 @@ PARTS = {
         "sim",
         "sim-sites 1000",
         "sim-strict 3000",
+        "sim-jobs 1000",
         "sim-rollouts 300",
         "sim-quiet",
         "adversary",

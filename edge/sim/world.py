@@ -81,8 +81,11 @@ class World:
 
     @property
     def jobs(self) -> tuple[str, ...]:
-        """Return the slots of work that is run once for each version."""
-        return self._slots(lambda each: each.run is not None and each.run.is_once)
+        """Return the slots of work that is run once for each version.
+
+        Steps are not: they may be passed over.
+        """
+        return self._slots(lambda e: bool(e.run and e.run.is_once and not e.needs))
 
     def _slots(self, is_meant: Callable[[Workload], bool]) -> tuple[str, ...]:
         found: list[str] = []

@@ -1,5 +1,6 @@
 """The laws themselves: what they find, and what they let pass."""
 
+from dataclasses import replace
 from typing import Any
 
 from edge.model import Run
@@ -97,6 +98,18 @@ def test_a_neighbour_may_begin_an_available_run_anew() -> None:
     both = (job(1, 1), job(2, 1), job(1, 1, "n2"), job(2, 1, "n2"))
     assert repeated(*both, failover="available") == []
     assert repeated(*both, job(3, 1, "n2"), failover="available") != []
+
+
+def test_a_step_before_its_turn_is_found() -> None:
+    """What it needs has failed, is still at work, or was done on another device."""
+    clean = workload("clean", "none", 1, run=Run())
+    send = workload("send", "none", 1, run=Run(), needs=("clean",))
+    signed = {("night", 1): fleet.deployment("night", (clean, send))[0]}
+    attempt = Attempt(run="night/send@r1", number=1)
+    step = replace(job(2, 0), slot="night/send.1", attempt=attempt)
+    assert laws.early([job(1, 0), step], signed) == []
+    for before in (job(1, 1), replace(job(1, 0), ended_at=25.0), job(1, 0, "n2")):
+        assert laws.early([before, step], signed)
 
 
 def test_a_job_that_never_began_is_found() -> None:

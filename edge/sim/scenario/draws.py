@@ -118,12 +118,15 @@ def jobs(seed: int) -> Scenario:
         workload("pay", "strict", 1, lease=lease, run=once),
         workload("bill", "strict", 1, lease=lease, run=minutely),
     )
+    close = workload("close", "strict", lease=lease, every="site", run=minutely)
+    evening = _workflow(rng.choice([minutely, once]), rng)
     names = tuple(f"n{each + 1}" for each in range(count))
     dice = Dice(nodes=names, lasts=JOBS_FOR, most=20, weights=faults.JOBS)
     return Scenario(
         seed=seed,
         sites={"a": count},
-        deployments={"night": night, "pay": pay},
+        deployments={"night": night, "pay": pay, "till": (close,), "evening": evening},
+        together=frozenset({"evening"}),
         lasts=JOBS_FOR,
         failures=0.3,
         weather=weather,
@@ -152,6 +155,17 @@ KINDS: Mapping[str, Callable[[int], Scenario]] = {
     "jobs": jobs,
     "quiet": quiet,
 }
+
+
+def _workflow(cause: Run, rng: Random) -> tuple[Workload, ...]:
+    """Return three steps for each site, the last one for when the second has failed."""
+    failover = rng.choice(["none", "available"])  # no `strict` shares its device
+    step = Run(retries=rng.randint(0, 1))
+    return (
+        workload("collect", failover, every="site", run=cause),
+        workload("send", failover, every="site", run=step, needs=("collect",)),
+        workload("alarm", failover, every="site", run=step, needs=("send:failed",)),
+    )
 
 
 def _lease(weather: Weather, rng: Random) -> float:

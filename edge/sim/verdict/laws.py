@@ -5,7 +5,7 @@
 - At most one copy of a ``strict`` replica runs at any instant. The one exception is a
   machine that slept through the end of its lease: from its waking until the guard's
   next look its copy is *fenced*, because its term is lower.
-- No run of a job is started more often than was signed.
+- No run of a job is started more often than was signed, and no step before its turn.
 - Some time after the last fault every replica runs exactly once, and what shares a
   device is on one.
 - Nobody's memory grows without end.
@@ -19,7 +19,8 @@ from edge.documents import Deployment
 from edge.model import Workload
 from edge.names import deployment_of
 from edge.placement import slot_kinds, together
-from edge.sim.device.runtime import GUARD_EVERY, KILL, Interval
+from edge.runs import needs
+from edge.sim.device.runtime import GUARD_EVERY, KILL, NEVER, Interval
 
 FENCED_FOR = GUARD_EVERY + KILL[1] + 0.01
 """Seconds after waking in which the guard must have ended what has no lease."""
@@ -116,6 +117,31 @@ def repeated(
 
 def _is_done(runs: Iterable[Interval]) -> bool:
     return any(each.code == 0 for each in runs)
+
+
+def early(
+    record: Iterable[Interval], signed: Mapping[tuple[str, int], Deployment]
+) -> list[str]:
+    """Return steps that began before what they need was done on their device.
+
+    What it handed on is nowhere else.
+    """
+    found: list[str] = []
+    done: dict[tuple[str, str], float] = {}
+    for each in record:
+        workload = _workload(each, signed)
+        if each.attempt is None or workload is None:
+            continue
+        deployment, run = deployment_of(each.slot), each.attempt.run
+        jobs = (e.name for e in signed[deployment, each.version].workloads if e.run)
+        for need in needs.jobs(workload, jobs):
+            before = f"{deployment}/{need.workload}@{run.partition('@')[2]}"
+            done_at = done.get((each.node, before), NEVER)
+            if need.outcome == "done" and each.began_at < done_at:
+                found.append(f"{run} began on {each.node} before {before} was done")
+        if each.code == 0 and each.ended_at is not None:
+            done.setdefault((each.node, run), each.ended_at)
+    return found
 
 
 def undone(record: Iterable[Interval], jobs: Iterable[str]) -> list[str]:

@@ -65,6 +65,7 @@ def judge(world: World) -> list[str]:
     sites = {name: each.machine.site for name, each in world.nodes.items()}
     found += laws.unsigned(world.record, world.watch.signed, sites)
     found += laws.repeated(world.record, world.watch.signed)
+    found += laws.early(world.record, world.watch.signed)
     found += world.watch.broken
     return found + _unsettled(world)
 
