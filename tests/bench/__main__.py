@@ -21,6 +21,7 @@ BENCHES = {
     "jobs": "one run of a function, beside bare calls of Podman's API",
     "messages": "600 messages to a function whose device loses its power ten times",
     "schedules": "an idle device with 20 schedules and 5 functions, beside a usual one",
+    "once": "schedules that run once in a site: doubles, in virtual time",
     "machines": "a virtual machine: its boot, its memory, its power button",
     "failover": "from the loss of a device to its work answering elsewhere",
     "plan": "edgectl plan for a thousand devices",
