@@ -196,7 +196,8 @@ class Runs(Struct, kw_only=True):
             if path.name.partition("+")[0] not in kept:
                 with suppress(StoreError):  # the next turn tries again
                     files.remove(path)
-        for path in (*self.folder.glob(f"{INBOXES}/*+*"), *Path(self.handed).glob("*")):
+        handed = Path(self.handed).glob("*") if self.handed else ()  # "" is not "."
+        for path in (*self.folder.glob(f"{INBOXES}/*+*"), *handed):
             if path.name.partition("+")[0] not in kept:
                 run_files.remove(str(path))
         for slot in {*self._records, *self._inboxes}:

@@ -118,6 +118,14 @@ def test_the_records_of_ended_deployments_go(runs, tmp_path):
     assert not list((tmp_path / "runs").iterdir())
 
 
+def test_no_folder_for_outputs_is_not_the_current_one(runs, tmp_path, monkeypatch):
+    """All that is no deployment's would be removed there."""
+    monkeypatch.chdir(tmp_path)
+    (tmp_path / "mine").mkdir()
+    replace(runs, handed="").only([])
+    assert (tmp_path / "mine").exists()
+
+
 def test_messages_go_with_their_deployment_and_not_with_their_replica(runs):
     """That may come back; a deployment of the same name is another one."""
     function = Run(http=8095)
