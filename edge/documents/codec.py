@@ -8,21 +8,11 @@ import msgspec
 
 from edge import envelope, model, sealing
 from edge.documents import kinds, schemas, spelling, told
-from edge.documents.orders import Command, SecretValue, Session
 from edge.documents.shape import Document
-from edge.documents.voices import CertificateRequest, Report
+from edge.documents.voices import Report
 from edge.errors import WireError
 
 UNREADABLE = (msgspec.MsgspecError, RecursionError, UnicodeError)
-_SHAPES: tuple[type[Document], ...] = (
-    *kinds.KEPT,
-    Report,
-    CertificateRequest,
-    Session,
-    SecretValue,
-    Command,
-)
-
 TOLD = frozenset({Report})
 """What machines say of themselves. A newer one may say more; all else is an order, and
 an order is never half understood."""
@@ -44,7 +34,7 @@ def type_of(document: Document) -> str:
 
 
 SHAPES: Mapping[str, type[Document]] = MappingProxyType(
-    {payload_type(shape): shape for shape in _SHAPES}
+    {payload_type(shape): shape for shape in kinds.SIGNED}
 )
 
 

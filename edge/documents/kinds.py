@@ -11,6 +11,7 @@ from types import MappingProxyType
 from msgspec import Struct
 
 from edge.documents.orders import (
+    Command,
     Control,
     Deployment,
     Integration,
@@ -18,6 +19,8 @@ from edge.documents.orders import (
     Node,
     Revocation,
     Secret,
+    SecretValue,
+    Session,
     SiteSettings,
     Tombstone,
     Voters,
@@ -25,7 +28,14 @@ from edge.documents.orders import (
 )
 from edge.documents.roots import Trust
 from edge.documents.shape import Document
-from edge.documents.voices import Assignment, Beacon, Member, Plan
+from edge.documents.voices import (
+    Assignment,
+    Beacon,
+    CertificateRequest,
+    Member,
+    Plan,
+    Report,
+)
 
 ALL = 0
 RESERVED = ("config", "claim", "grant")
@@ -67,6 +77,15 @@ KINDS: Mapping[str, KeptKind] = MappingProxyType(
 """By the first word of their streams."""
 KEPT = tuple(shape for kind in KINDS.values() for shape in kind.shapes)
 """Shapes of all of them: what a device takes from outside. It writes the others."""
+SIGNED: tuple[type[Document], ...] = (
+    *KEPT,
+    Report,
+    CertificateRequest,
+    Session,
+    SecretValue,
+    Command,
+)
+"""Shapes of all documents."""
 _RANKS = {word: rank for rank, word in enumerate(KINDS)}
 
 

@@ -15,6 +15,7 @@ from edge.documents.shape import (
     Scheduling,
     SecretName,
 )
+from edge.model import Since
 from edge.names import Counter, Digest, KeyText, Labels, Name, Seconds, Short
 from edge.rollout.shapes import Rollout
 
@@ -35,9 +36,9 @@ class Deployment(Document, frozen=True, tag="deployment"):
     """How it may replace the version before; None: everywhere at once, unwatched."""
     fallback: Counter = 0
     """The version to go back to, 0 for none."""
-    set: Short = ""
+    set: Annotated[Short, Since(7)] = ""
     """The folder of manifests that it belongs to, as that calls itself."""
-    together: bool = False
+    together: Annotated[bool, Since(8)] = False
     """Whether all its workloads are on one device, and go from it as one."""
 
     @property
@@ -101,7 +102,7 @@ class Voucher(Document, frozen=True, tag="voucher"):
     """Whether its devices run nothing before an operator signs their node document."""
     scope: Short = ""
     """Whose devices they are: approving them in bulk goes no further."""
-    replaces: Short = ""
+    replaces: Annotated[Short, Since(3)] = ""
     """Name of a revoked device that the one it lets in takes; "" for none."""
 
     @property
@@ -160,7 +161,7 @@ class Maintenance(Document, frozen=True, tag="maintenance"):
 
     site: Name
     version: Counter
-    until: Seconds
+    until: Annotated[Seconds, Since(5)]
     """When it ends by itself; one that lies behind ends it now."""
     issued_at: Seconds
     scope: Short = ""
@@ -174,7 +175,7 @@ class Maintenance(Document, frozen=True, tag="maintenance"):
 class SiteSettings(Document, frozen=True, tag="site"):
     """What the devices of a site do for the network that they are on."""
 
-    site: Name
+    site: Annotated[Name, Since(6)]
     version: Counter
     issued_at: Seconds
     dns: bool = False
@@ -233,7 +234,7 @@ class Revocation(Document, frozen=True, tag="revocation"):
 class Integration(Document, frozen=True, tag="integration"):
     """Another program reads the fleet; nothing that it says changes anything."""
 
-    name: Name
+    name: Annotated[Name, Since(5)]
     kind: Literal["prometheus", "home-assistant"]
     version: Counter
     issued_at: Seconds
@@ -267,7 +268,7 @@ class Command(Document, frozen=True, tag="command"):
     """The device's fresh key, as it gave it out."""
     key: KeyText
     """The operator's fresh key: what follows is sealed between the two."""
-    call: Short
+    call: Annotated[Short, Since(5)]
     """What to do: a name of the device's table (`node.remote.handlers`)."""
     issued_at: Seconds
     body: Annotated[str, Meta(max_length=COMMAND_MAX)] = ""

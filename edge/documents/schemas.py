@@ -1,7 +1,7 @@
 """Which schema number a document needs: always the lowest that can say it.
 
-What the first release could not say has a row in `SINCE`: a new field, a new value of
-an old one, or a longer list in it. An order that uses it is signed as
+What the first release could not say is marked with `Since` where it stands: a new
+field, a new value of an old one, or a longer list. An order that uses it is signed as
 ``…deployment.v2+json``; all others stay readable for every release. A device says which
 number it reads, and is given nothing above it. A hub publishes which number it reads,
 and a device leaves out of its report what is above that.
@@ -14,14 +14,7 @@ from typing import TypeVar, cast, get_args
 import msgspec
 from msgspec import NODEFAULT, Struct, structs
 
-from edge.documents.orders import (
-    Command,
-    Deployment,
-    Integration,
-    Maintenance,
-    SiteSettings,
-    Voucher,
-)
+from edge.documents import kinds
 from edge.documents.shape import fields
 from edge.documents.voices import (
     PLAN_MEMBERS_FIRST,
@@ -31,15 +24,7 @@ from edge.documents.voices import (
     Report,
     SiteMember,
 )
-from edge.model import (
-    Facts,
-    Failure,
-    Neighbour,
-    ReplicaPlace,
-    ReplicaStatus,
-    Resources,
-    Workload,
-)
+from edge.model import Since
 
 Part = TypeVar("Part", bound=msgspec.Struct)
 
@@ -57,17 +42,16 @@ class Feature(Struct, frozen=True, cache_hash=True):
     shape: type[msgspec.Struct]
     field: str
     values: tuple[object, ...] = ()
-    """Those that are new, where the field itself is older."""
     length: int = 0
-    """What the list in it was limited to, where longer ones are new."""
     text: str = ""
-    """What only new words contain: the one in it, or those of the list in it."""
+    called: str = ""
+    """These four are as in its `Since`."""
 
     @property
     def name(self) -> str:
         """Return what people know it by: the field, with its value if that is new."""
         one = self.values[0] if len(self.values) == 1 else None
-        return f'{self.field} = "{one}"' if one else self.field
+        return f'{self.field} = "{one}"' if one else self.called or self.field
 
     def is_used(self, part: object) -> bool:
         """Return whether a part says something that needs it."""
@@ -85,63 +69,36 @@ class Feature(Struct, frozen=True, cache_hash=True):
         return bool(said != _default(self.shape, self.field))
 
 
+def _named(kind: object) -> Iterator[type[msgspec.Struct]]:
+    """Yield the structs that an annotation names."""
+    if isinstance(kind, type) and issubclass(kind, msgspec.Struct):
+        yield kind
+    for each in get_args(kind):
+        yield from _named(each)
+
+
+def _marked(shapes: Iterable[type[msgspec.Struct]]) -> dict[Feature, int]:
+    """Return what has a `Since` in these shapes, and in those inside of them.
+
+    Annotations are read as they were written: to have msgspec work them out for every
+    shape would slow down each start.
+    """
+    found, known = {}, list(shapes)
+    for shape in known:  # grows on the way
+        for name, kind in shape.__annotations__.items():
+            known += [each for each in _named(kind) if each not in known]
+            for mark in getattr(kind, "__metadata__", ()):
+                if isinstance(mark, Since):
+                    number, *rest = structs.astuple(mark)
+                    found[Feature(shape, name, *rest)] = number
+    return found
+
+
 LARGE_SITES = Feature(Plan, "members", length=PLAN_MEMBERS_FIRST)
 NUMBERED = Feature(SiteMember, "number")
 SITE_SLOTS = Feature(PlanSlot, "slot", text="~")
-SINCE: dict[Feature, int] = {
-    LARGE_SITES: 2,
-    Feature(Workload, "tmpfs"): 3,
-    Feature(Workload, "shm_size"): 3,
-    Feature(Workload, "ulimits"): 3,
-    Feature(Workload, "groups"): 3,
-    Feature(Workload, "hostname"): 3,
-    Feature(Voucher, "replaces"): 3,
-    Feature(Workload, "devices", text=":/"): 3,  # a name inside
-    Feature(Facts, "device_marks"): 3,
-    Feature(Facts, "unlimited"): 3,
-    Feature(Facts, "trouble"): 3,
-    Feature(Resources, "ephemeral_storage"): 4,
-    Feature(Maintenance, "until"): 5,  # all of it
-    Feature(Neighbour, "path"): 5,
-    Feature(Workload, "log"): 5,
-    Feature(Workload, "telemetry"): 5,
-    Feature(Integration, "name"): 5,
-    Feature(Command, "call"): 5,
-    NUMBERED: 6,
-    Feature(Workload, "serves"): 6,
-    Feature(Workload, "calls"): 6,
-    Feature(Workload, "accepts"): 6,
-    Feature(Workload, "publish"): 6,
-    Feature(Workload, "reach"): 6,
-    Feature(Plan, "doors"): 6,
-    Feature(Report, "passed_on"): 6,
-    Feature(Facts, "firewall"): 6,
-    Feature(SiteSettings, "site"): 6,
-    Feature(Workload, "files"): 7,
-    Feature(Workload, "values"): 7,
-    Feature(Workload, "reload"): 7,
-    Feature(Deployment, "set"): 7,
-    Feature(Deployment, "together"): 8,
-    Feature(Workload, "secrets", text="$"): 8,  # as variables
-    Feature(Workload, "aliases"): 8,
-    Feature(Workload, "sysctls"): 8,
-    Feature(Workload, "hosts"): 8,
-    Feature(Workload, "every", values=("site",)): 8,
-    SITE_SLOTS: 8,
-    Feature(ReplicaPlace, "slot", text="~"): 8,
-    Feature(ReplicaStatus, "slot", text="~"): 8,
-    Feature(Failure, "slot", text="~"): 8,
-    Feature(Workload, "run"): 8,
-    Feature(Workload, "needs"): 8,
-    Feature(Workload, "hours"): 8,
-    Feature(ReplicaPlace, "ended"): 8,
-    Feature(ReplicaStatus, "ended"): 8,
-    Feature(ReplicaStatus, "state", values=("ready", "done")): 8,
-    Feature(Workload, "scale"): 9,
-    Feature(ReplicaStatus, "job"): 9,
-    Feature(Workload, "disk"): 9,  # and with it the sizes of volumes
-}
-"""Feature → the schema number that has it. Rows are added, and never changed."""
+SINCE = _marked(kinds.SIGNED)
+"""Feature → the schema number that has it."""
 
 
 def newest() -> int:
@@ -326,11 +283,3 @@ def _held_by(shape: type[msgspec.Struct]) -> Shapes:
         for each in _named(field.type):
             found |= _held_by(each)
     return frozenset(found)
-
-
-def _named(kind: object) -> Iterator[type[msgspec.Struct]]:
-    """Yield the structs that an annotation names."""
-    if isinstance(kind, type) and issubclass(kind, msgspec.Struct):
-        yield kind
-    for each in get_args(kind):
-        yield from _named(each)

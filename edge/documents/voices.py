@@ -6,6 +6,7 @@ from msgspec import Meta
 
 from edge import model
 from edge.documents.shape import Document, Id, SecretName, Subject
+from edge.model import Since
 from edge.names import (
     Counter,
     HostText,
@@ -70,7 +71,7 @@ class Report(Document, frozen=True, tag="report"):
     """How it sees the other devices of its site."""
     failures: Annotated[tuple[model.Failure, ...], Meta(max_length=64)] = ()
     """Versions that are bad here, until something newer has proved itself."""
-    passed_on: bool = False
+    passed_on: Annotated[bool, Since(6)] = False
     """Whether a neighbour passes it on to the hub."""
 
     @property
@@ -150,14 +151,14 @@ class SiteMember(model.Value, frozen=True):
     member_version: Counter = 1
     node_version: Counter = 0
     """The documents this rests on: its member, and its node document, 0 for none."""
-    number: Annotated[int, Meta(ge=0, le=NUMBER_MAX)] = 0
+    number: Annotated[int, Meta(ge=0, le=NUMBER_MAX), Since(6)] = 0
     """What tells its containers' addresses from those of others; 0: not given yet."""
 
 
 class PlanSlot(model.Value, frozen=True):
     """One movable slot: who holds it in which term, by the hub's latest knowledge."""
 
-    slot: SlotName
+    slot: Annotated[SlotName, Since(8, text="~")]
     node: Name
     device: Id
     version: Counter
@@ -190,9 +191,13 @@ class Plan(Document, frozen=True, tag="plan"):
     generation: Counter
     term: Counter
     seq: Counter
-    members: Annotated[tuple[SiteMember, ...], Meta(max_length=PLAN_MEMBERS_MAX)] = ()
+    members: Annotated[
+        tuple[SiteMember, ...],
+        Meta(max_length=PLAN_MEMBERS_MAX),
+        Since(2, length=PLAN_MEMBERS_FIRST),
+    ] = ()
     slots: Annotated[tuple[PlanSlot, ...], Meta(max_length=1024)] = ()
-    doors: Annotated[tuple[Door, ...], Meta(max_length=DOORS_MAX)] = ()
+    doors: Annotated[tuple[Door, ...], Meta(max_length=DOORS_MAX), Since(6)] = ()
 
     @property
     def stream(self) -> str:

@@ -4,17 +4,17 @@ Everything here is already resolved and validated: sizes in bytes, times in seco
 images pinned to digests. `edge.manifest` makes these from what a person wrote; the
 same shapes are signed, travel, and are read back by every device.
 Defaults are the hardened ones; a field that weakens one is therefore always visible in
-the signed bytes, because defaults are not written.
+the signed bytes, because defaults are not written. A new field has a `Since`.
 """
 
-from collections.abc import Mapping
-from types import MappingProxyType
 from typing import Annotated, Literal
 
-import msgspec
 from msgspec import Meta
 
 from edge.model.jobs import JobStatus
+from edge.model.signals import SIGNALS as SIGNALS
+from edge.model.value import Since as Since
+from edge.model.value import Value as Value
 from edge.names import (
     Counter,
     Digest,
@@ -44,35 +44,9 @@ PortNumber = Annotated[int, Meta(ge=1, le=65535)]
 Bytes = Annotated[int, Meta(ge=0, le=2**53 - 1)]
 Words = Annotated[tuple[Text, ...], Meta(max_length=256)]
 Environment = Annotated[dict[Short, Text], Meta(max_length=256)]
-# signal(7), the numbers of x86 and Arm.
-_SIGNALS = """
-HUP INT QUIT ILL TRAP ABRT BUS FPE KILL USR1 SEGV USR2 PIPE ALRM TERM STKFLT CHLD CONT
-STOP TSTP TTIN TTOU URG XCPU XFSZ VTALRM PROF WINCH IO PWR SYS
-"""
-_RTMIN, _RTMAX = 34, 64  # of glibc, and of musl but for one that it keeps
-SIGNALS: Mapping[str, int] = MappingProxyType(
-    {name: number for number, name in enumerate(_SIGNALS.split(), start=1)}
-    | {"RTMIN": _RTMIN, "RTMAX": _RTMAX}
-    | {f"RTMIN+{above}": _RTMIN + above for above in range(1, 16)}
-    | {f"RTMAX-{below}": _RTMAX - below for below in range(1, 15)}
-)
-"""What a container may be stopped by: ``TERM`` → 15. systemd stops on ``RTMIN+3``."""
-
-
 FILE_MAX, FILES_MAX = 64 * 1024, 128 * 1024
 """Bytes of one file beside a manifest, and of all of a workload."""
 FileText = Annotated[str, Meta(max_length=FILE_MAX)]
-
-
-class Value(
-    msgspec.Struct,
-    frozen=True,
-    kw_only=True,
-    forbid_unknown_fields=True,
-    omit_defaults=True,
-    gc=False,
-):
-    """A part of a document: frozen, strict, with one spelling."""
 
 
 class PlatformImage(Value, frozen=True):
@@ -129,7 +103,7 @@ class Volume(Value, frozen=True):
     source: Text
     target: Text
     read_only: bool = False
-    size: Bytes = 0
+    size: Annotated[Bytes, Since(9, called="disk")] = 0
     """Bytes of the disk that it is to a virtual machine."""
 
 
@@ -161,7 +135,7 @@ class Resources(Value, frozen=True):
     """Cores; 0.25 is a quarter of one."""
     pids: Annotated[int, Meta(ge=1, le=2**22)] = 256
     """Processes and threads; a fork bomb stops here."""
-    ephemeral_storage: Bytes = 0
+    ephemeral_storage: Annotated[Bytes, Since(4)] = 0
     """Bytes it may write outside of its volumes; its device counts them."""
 
 
@@ -263,7 +237,7 @@ class Workload(Value, frozen=True):
     image: Image
     replicas: Annotated[int, Meta(ge=0, le=10_000)] = 0
     """How many copies in the fleet; 0 when ``every`` is set."""
-    every: Short = ""
+    every: Annotated[Short, Since(8, values=("site",))] = ""
     """``key=value``: one copy on every device that carries the label; ``*``: on all;
     ``site``: one in each site, on any of its devices."""
     failover: Failover = "none"
@@ -285,9 +259,9 @@ class Workload(Value, frozen=True):
     network: Network = "bridge"
     ports: Annotated[tuple[Port, ...], Meta(max_length=128)] = ()
     volumes: Annotated[tuple[Volume, ...], Meta(max_length=64)] = ()
-    devices: Words = ()
+    devices: Annotated[Words, Since(3, text=":/")] = ()
     """Devices such as ``/dev/video0``, passed through (`edge.placement.devices`)."""
-    secrets: Annotated[dict[Name, Text], Meta(max_length=64)] = {}
+    secrets: Annotated[dict[Name, Text], Meta(max_length=64), Since(8, text="$")] = {}
     """Secret's short name → file in the container (``/run/secrets/token``), or the
     variable that has it (``$TOKEN``)."""
     resources: Resources = Resources()
@@ -300,48 +274,48 @@ class Workload(Value, frozen=True):
     """Seconds between the stop signal and SIGKILL."""
     takers: Annotated[int, Meta(ge=0, le=100)] = 2
     """How many stand-ins hold this workload's secrets."""
-    tmpfs: Annotated[tuple[Tmpfs, ...], Meta(max_length=64)] = ()
-    shm_size: Bytes = 0
+    tmpfs: Annotated[tuple[Tmpfs, ...], Meta(max_length=64), Since(3)] = ()
+    shm_size: Annotated[Bytes, Since(3)] = 0
     """Bytes of ``/dev/shm``; 0: the usual 64 MB."""
-    ulimits: Annotated[dict[Short, Ulimit], Meta(max_length=32)] = {}
+    ulimits: Annotated[dict[Short, Ulimit], Meta(max_length=32), Since(3)] = {}
     """Limits of its processes, by their names in Docker: ``nofile``, ``memlock``, …"""
-    sysctls: Annotated[dict[Short, Short], Meta(max_length=32)] = {}
+    sysctls: Annotated[dict[Short, Short], Meta(max_length=32), Since(8)] = {}
     """Settings of the kernel for its own network and shared memory."""
-    groups: Annotated[tuple[Short, ...], Meta(max_length=64)] = ()
+    groups: Annotated[tuple[Short, ...], Meta(max_length=64), Since(3)] = ()
     """Further groups of its user: names inside the container, or numbers."""
-    hostname: Short = ""
-    hosts: Annotated[dict[Short, Short], Meta(max_length=64)] = {}
+    hostname: Annotated[Short, Since(3)] = ""
+    hosts: Annotated[dict[Short, Short], Meta(max_length=64), Since(8)] = {}
     """Names that it finds in /etc/hosts → addresses, beside those of services."""
-    log: Log | None = None
+    log: Annotated[Log | None, Since(5)] = None
     """None: as `Log` says where nothing is said."""
-    telemetry: bool = False
+    telemetry: Annotated[bool, Since(5)] = False
     """Whether it may publish figures of its own, over a socket in the container."""
-    serves: Annotated[tuple[Serve, ...], Meta(max_length=128)] = ()
-    aliases: Annotated[tuple[Short, ...], Meta(max_length=16)] = ()
+    serves: Annotated[tuple[Serve, ...], Meta(max_length=128), Since(6)] = ()
+    aliases: Annotated[tuple[Short, ...], Meta(max_length=16), Since(8)] = ()
     """Further names under which others of its deployment call it."""
-    calls: Annotated[tuple[ServiceName, ...], Meta(max_length=256)] = ()
+    calls: Annotated[tuple[ServiceName, ...], Meta(max_length=256), Since(6)] = ()
     """Workloads of other deployments that it calls: ``shop/db``."""
-    accepts: Annotated[tuple[ServiceName, ...], Meta(max_length=256)] = ()
+    accepts: Annotated[tuple[ServiceName, ...], Meta(max_length=256), Since(6)] = ()
     """Workloads of other deployments that may call it: ``reports/daily``."""
-    files: Annotated[dict[Text, FileText], Meta(max_length=64)] = {}
+    files: Annotated[dict[Text, FileText], Meta(max_length=64), Since(7)] = {}
     """File in the container → what is in it. Signed, and not secret."""
-    reload: Short = ""
+    reload: Annotated[Short, Since(7)] = ""
     """The signal after which its program reads `files` again; "": a new container."""
-    values: Annotated[tuple[Short, ...], Meta(max_length=64)] = ()
+    values: Annotated[tuple[Short, ...], Meta(max_length=64), Since(7)] = ()
     """Labels that stand in `env` and `files` as ``@{label}``."""
-    publish: Publish = "node"
+    publish: Annotated[Publish, Since(6)] = "node"
     """Where `ports` answer: on devices with a replica, or on all of their site."""
-    reach: Reach = "site"
+    reach: Annotated[Reach, Since(6)] = "site"
     """From where it may be called, by those who may at all."""
-    run: Run | None = None
+    run: Annotated[Run | None, Since(8)] = None
     """Set for work that ends; None: it is to run for ever."""
-    needs: Annotated[tuple[Short, ...], Meta(max_length=64)] = ()
+    needs: Annotated[tuple[Short, ...], Meta(max_length=64), Since(8)] = ()
     """Workloads of this deployment that it waits for (`edge.runs.needs`)."""
-    hours: Hours | None = None
+    hours: Annotated[Hours | None, Since(8)] = None
     """None: always."""
-    scale: Scale | None = None
+    scale: Annotated[Scale | None, Since(9)] = None
     """Where set, `replicas` is the least number, and the hub may add to it."""
-    disk: Image | None = None
+    disk: Annotated[Image | None, Since(9)] = None
     """What a virtual machine boots from; `image` is QEMU's then."""
 
     @property
@@ -364,12 +338,12 @@ class Workload(Value, frozen=True):
 class ReplicaPlace(Value, frozen=True):
     """One replica as the hub assigns it: the slot, at which revision, which term."""
 
-    slot: SlotName
+    slot: Annotated[SlotName, Since(8, text="~")]
     deployment: Name
     workload: Name
     version: Counter
     term: Counter = 1
-    ended: Counter = 0
+    ended: Annotated[Counter, Since(8)] = 0
     """Of work that ends: what is over already, as in `ReplicaStatus`."""
 
 
@@ -396,11 +370,11 @@ WELL = frozenset({"running", "ready", "done"})
 class ReplicaStatus(Value, frozen=True):
     """One replica as its node sees it."""
 
-    slot: SlotName
+    slot: Annotated[SlotName, Since(8, text="~")]
     deployment: Name
     workload: Name
     version: Counter
-    state: ReplicaState
+    state: Annotated[ReplicaState, Since(8, values=("ready", "done"))]
     term: Counter = 1
     healthy: bool = False
     since: Seconds = 0.0
@@ -410,10 +384,10 @@ class ReplicaStatus(Value, frozen=True):
     """Whether this version has been healthy here for as long as its rollout asks."""
     reason: Text = ""
     """Why it is not running or not healthy; a sentence for people."""
-    ended: Counter = 0
+    ended: Annotated[Counter, Since(8)] = 0
     """Of work that ends, its last run that is over: the version where each has one,
     else the moment that was due, in seconds since the epoch; 0 for none."""
-    job: JobStatus | None = None
+    job: Annotated[JobStatus | None, Since(9)] = None
 
 
 class Facts(Value, frozen=True):
@@ -435,13 +409,13 @@ class Facts(Value, frozen=True):
     """Names of devices that people look for."""
     ports: Annotated[tuple[Port, ...], Meta(max_length=1024)] = ()
     """Host ports that something other than Tutti already listens on."""
-    device_marks: Text = ""
+    device_marks: Annotated[Text, Since(3)] = ""
     """Marks of the names of all other devices (`edge.placement.devices`)."""
-    unlimited: Words = ()
+    unlimited: Annotated[Words, Since(3)] = ()
     """What the kernel cannot limit here: ``memory``, ``cpu``, ``pids``."""
-    trouble: Text = ""
+    trouble: Annotated[Text, Since(3)] = ""
     """Why it can run no container, and what to do, "" where it can."""
-    firewall: Short = ""
+    firewall: Annotated[Short, Since(6)] = ""
     """Which one cuts containers off here (`edge.services.firewalls`), "" for none."""
 
 
@@ -467,7 +441,7 @@ class SealedText(Value, frozen=True):
 class Failure(Value, frozen=True):
     """A version that failed its trial on this device: advice, never an order."""
 
-    slot: SlotName
+    slot: Annotated[SlotName, Since(8, text="~")]
     deployment: Name
     version: Counter
     at: Seconds = 0.0
@@ -494,5 +468,5 @@ class Neighbour(Value, frozen=True):
     """Whether it says that its own link to the hub is up."""
     beat: Annotated[str, Meta(max_length=512)] = ""
     """Its newest signed sign of life, base64url, where it has no link to the hub."""
-    path: Detour = ""
+    path: Annotated[Detour, Since(5)] = ""
     """How it is reached where that is not directly."""

@@ -1,18 +1,10 @@
 """What a device reports of a job, beside the state of its replica."""
 
-from msgspec import Struct
-
+from edge.model.value import Value
 from edge.names import Seconds, Short
 
 
-class JobStatus(
-    Struct,
-    frozen=True,
-    kw_only=True,
-    forbid_unknown_fields=True,
-    omit_defaults=True,
-    gc=False,
-):
+class JobStatus(Value, frozen=True):
     """A job's next run, and its last one that is over; times since the epoch, or 0."""
 
     next_at: Seconds = 0.0

@@ -23,7 +23,8 @@ def values(shape: Any) -> st.SearchStrategy[Any]:
     origin = typing.get_origin(shape)
     if origin is Annotated:
         inner, *notes = typing.get_args(shape)
-        return _bounded(inner, [each for each in notes if isinstance(each, Meta)])
+        limits = [each for each in notes if isinstance(each, Meta)]
+        return _bounded(inner, limits) if limits else values(inner)
     if origin is Literal:
         return st.sampled_from(typing.get_args(shape))
     if origin in {types.UnionType, typing.Union}:

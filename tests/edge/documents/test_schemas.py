@@ -12,7 +12,7 @@ from edge import documents, envelope
 from edge.documents import schemas
 from edge.documents.schemas import SINCE, Feature
 from edge.errors import WireError
-from edge.model import ReplicaStatus, Workload
+from edge.model import ReplicaStatus, Volume, Workload
 from tests.support import builders as a
 from tests.support.builders import Device
 
@@ -152,3 +152,9 @@ def test_older_devices_get_no_secret_in_a_variable():
     )
     assert schemas.needed(file) == (1, "")
     assert schemas.needed(variable) == (8, "secrets")
+
+
+def test_the_size_of_a_volume_is_known_by_the_disk_it_comes_with():
+    """Nobody writes `size` in a manifest."""
+    data = Volume(source="data", target="/disks/data", size=1)
+    assert schemas.needed(a.workload(volumes=(data,))) == (9, "disk")
