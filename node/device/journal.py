@@ -131,12 +131,20 @@ class Journal:
             raise StoreError(problem) from error
 
 
-def outgoing(event: Event, now: float) -> DeviceEvent:
-    """Return an event for the hub, with how long it waited here."""
+def outgoing(event: Event, now: float, *, with_parts: bool) -> DeviceEvent:
+    """Return an event for the hub, with how long it waited here.
+
+    A hub of the first release refuses an event that has any part, its age included.
+    """
+    if not with_parts:
+        return DeviceEvent(
+            at=event.at, kind=event.kind, subject=event.subject, text=event.text
+        )
     said = {name: getattr(event, name) for name in Event.__struct_fields__}
     del said["seq"]
-    ago = round(now - event.at, 1)
-    return DeviceEvent(**said, ago=ago if ago >= LATE_AFTER else 0.0)
+    if (ago := round(now - event.at, 1)) >= LATE_AFTER:
+        said["ago"] = ago
+    return DeviceEvent(**said)
 
 
 def load(path: Path) -> Journal:

@@ -42,6 +42,9 @@ DIRECT_AGAIN = 3600.0
 """Seconds until a device that is passed on tries whether it needs that still."""
 EVENTS_AT_ONCE = 100
 """Events sent after a reconnect before the next report has its turn."""
+NOTICE_WITHIN = 10.0
+"""Seconds from a hub's first document until it is taken for one of the first release,
+which never says what it reads. Others say so first of all; this is for slow lines."""
 
 
 class StateListener(Protocol):
@@ -79,6 +82,7 @@ class Link(Struct, kw_only=True):
     """The start of this daemon that the hub knows of and our restored disk does not."""
     clock_offset: float | None = None
     """Seconds the hub's clock was ahead of ours when it last said so."""
+    notice_within: float = NOTICE_WITHIN
     _renewed: asyncio.Event = field(default_factory=asyncio.Event)
     """Set when there is a certificate for who could not connect without."""
     _asked: tuple[str, ...] = ()
@@ -90,6 +94,10 @@ class Link(Struct, kw_only=True):
     )
     """Which schema numbers are read: by all as the hub said on this connection, by the
     hub as it said last."""
+    _reads_parts: bool | None = None
+    """Whether the hub reads the parts of events; None until this connection showed it.
+    A report is made anew, but an event is told once: so long it waits."""
+    _notice_due: asyncio.TimerHandle | None = None
     _broker: Broker | None = None
     _trust: int = 0
     """The version of the trust document the connection was made by."""
@@ -245,11 +253,14 @@ class Link(Struct, kw_only=True):
         await self.send_events()
 
     async def send_events(self) -> None:
-        """Send what the hub was not told yet, oldest first."""
+        """Send what the hub was not told yet, oldest first, as it reads it."""
         journal = self.agent.journal
         topic = topics.event(self._fleet, self._name)
         for event in journal.unsent()[:EVENTS_AT_ONCE]:
-            told = outgoing(event, self.agent.device.clock())
+            if self._reads_parts is None:
+                return
+            now = self.agent.device.clock()
+            told = outgoing(event, now, with_parts=self._reads_parts)
             if not await self._publish(topic, parts.encode(told), retain=False):
                 return
             journal.mark_sent(event.seq)
@@ -297,6 +308,7 @@ class Link(Struct, kw_only=True):
                 self.state = event.reason
                 self._since = asyncio.get_running_loop().time()
                 self._reads = replace(self._reads, schema=schemas.FIRST)
+                self._settle_events(reads_parts=None)
                 self.told.set()  # whoever asks this device should hear of it
                 self.on_state(is_connected=False, is_passed_on=False)
                 if event.is_refusal:
@@ -315,18 +327,38 @@ class Link(Struct, kw_only=True):
             self._asked = recovery.asked(message.payload)
             self.behind = max(self.behind, recovery.behind(message.payload))
             if recovery.has_notice(message.payload):
-                self._reads = schemas.noticed(message.payload)
+                self._take_notice(message.payload)
             self.told.set()
         elif message.topic == topics.reads(self._fleet):
-            before, self._reads = self._reads, schemas.noticed(message.payload)
-            if before != self._reads:
-                self.told.set()  # the last report said too much, or not all
+            self._take_notice(message.payload)
         else:
+            self._expect_notice()
             if message.topic in self._work:
                 self.on_work()
             self.learn(message.payload)
             if message.topic == topics.beacon(self._fleet) and not message.retain:
                 self._compare_clocks()
+
+    def _take_notice(self, payload: bytes) -> None:
+        before, self._reads = self._reads, schemas.noticed(payload)
+        if before != self._reads:
+            self.told.set()  # the last report said too much, or not all
+        self._settle_events(reads_parts=self._reads.hub > schemas.FIRST)
+
+    def _expect_notice(self) -> None:
+        """Give a hub that was heard its time to say what it reads."""
+        if self._reads_parts is None and self._notice_due is None:
+            self._notice_due = asyncio.get_running_loop().call_later(
+                self.notice_within, lambda: self._settle_events(reads_parts=False)
+            )
+
+    def _settle_events(self, *, reads_parts: bool | None) -> None:
+        """Remember how events are told from now on, and let go those that waited."""
+        if self._notice_due is not None:
+            self._notice_due.cancel()
+        if self._reads_parts is None and self.agent.journal.unsent():
+            self.told.set()
+        self._reads_parts, self._notice_due = reads_parts, None
 
     def _compare_clocks(self) -> None:
         beacon = self.agent.ledger.beacon

@@ -1,11 +1,13 @@
 """A device's end of a real broker: it tells the hub what the hub can read."""
 
 import asyncio
+import json
 import time
 
+import pytest
 from msgspec.structs import replace
 
-from edge import names, topics
+from edge import envelope, names, topics
 from edge.documents import schemas
 from edge.documents.schemas import SINCE, Feature
 from edge.model import ReplicaStatus
@@ -17,6 +19,7 @@ from tests.support.broker_site import (
     HOST,
     PATIENCE,
     BrokerSite,
+    eventually,
     messages,
     online,
     running,
@@ -25,6 +28,17 @@ from tests.support.links import N1, linked
 
 READS = topics.reads(FLEET)
 REPORT = topics.report(FLEET, names.NodeName("n1"))
+EVENT = topics.event(FLEET, names.NodeName("n1"))
+NOTICE = schemas.notice(schemas.FIRST)
+"""Of a new hub, while some device of its fleet is old."""
+NOTICES = {
+    "kept": (READS, NOTICE),
+    "for one": (
+        topics.wanted(FLEET, names.NodeName("n1")),
+        b'{"streams":[],"schema":1,"hub":%d}' % schemas.newest(),
+    ),
+}
+DOCUMENTS = envelope.bundle([])
 
 
 def lasting(folder):
@@ -60,6 +74,56 @@ async def test_a_report_says_what_the_hub_reads(tmp_path, monkeypatch):
             await hub.publish(READS, notice, retain=True)
             await asyncio.wait_for(link.told.wait(), PATIENCE)
             assert await told() == restarts
+
+
+async def takeover_told(link, hub) -> dict[str, object]:
+    """The next event, from a device that sends when its link asks, as daemons do."""
+    while link.agent.journal.unsent():
+        await asyncio.wait_for(link.told.wait(), PATIENCE)
+        link.told.clear()
+        await link.send_events()
+    ((_, payload),) = await messages(hub, 1)
+    return json.loads(payload)
+
+
+@pytest.mark.parametrize("way", NOTICES)
+async def test_events_keep_their_parts_for_a_hub_that_speaks_late(tmp_path, way):
+    """A daemon that has just started and connected knows nothing of its hub."""
+    site = lasting(tmp_path)
+    async with (
+        running(site.mosquitto()),
+        online(site.settings(site.hub()), EVENT) as hub,
+        linked(site) as link,
+    ):
+        link.agent.tell("takeover", "web/web.1", "n2 is dead", peer="n2", term=2)
+        await link.greet()
+        assert link.agent.journal.unsent()
+        await hub.publish(*NOTICES[way], retain=True)
+        assert (await takeover_told(link, hub))["peer"] == "n2"
+
+
+async def test_a_hub_that_does_not_say_what_it_reads_is_told_no_parts(tmp_path):
+    """Each connection shows that anew: hubs are upgraded while devices run."""
+    site = lasting(tmp_path)
+    async with (
+        running(site.mosquitto()),
+        online(site.settings(site.hub()), EVENT) as hub,
+        linked(site) as link,
+    ):
+        link.notice_within = 0.1
+        link.agent.tell("takeover", "web/web.1", "n2 is dead", peer="n2", term=2)
+        await hub.publish(topics.trust(FLEET), DOCUMENTS, retain=True)
+        told = await takeover_told(link, hub)
+        assert told.keys() == {"at", "kind", "subject", "text"}
+
+        link.notice_within = PATIENCE
+        link.fresh.clear()
+        await link.reload()
+        await eventually(link.fresh.is_set)
+        link.agent.tell("takeover", "web/web.2", "n3 is dead", peer="n3", term=2)
+        await link.greet()
+        await hub.publish(READS, NOTICE, retain=True)
+        assert (await takeover_told(link, hub))["peer"] == "n3"
 
 
 async def test_work_that_is_only_announced_wakes_podman(tmp_path):

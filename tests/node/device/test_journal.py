@@ -1,5 +1,8 @@
 """The device's event log and outbox: bounded, survives restarts."""
 
+import json
+
+from edge.events import parts
 from node.device import journal
 
 
@@ -84,15 +87,29 @@ def test_a_lost_log_goes_on_counting(tmp_path):
     assert [each.text for each in again.unsent()] == ["stop"]
 
 
+def sent(event, now, *, with_parts):
+    """What goes to the hub."""
+    told = journal.outgoing(event, now, with_parts=with_parts)
+    return json.loads(parts.encode(told))
+
+
 def test_parts_are_kept_and_go_out_with_the_age(tmp_path):
     """Whoever was away an hour says so; what just happened needs no word of it."""
     log = journal.load(tmp_path / "events.jsonl")
     log.add("takeover", "web/web.1", "n1 is dead", 1000.0, peer="n1", term=2)
     (event,) = journal.load(tmp_path / "events.jsonl").events
     assert (event.peer, event.term) == ("n1", 2)
-    assert journal.outgoing(event, 4600.0).ago == 3600.0
-    assert journal.outgoing(event, 1000.3).ago == 0.0
-    assert journal.outgoing(event, 900.0).ago == 0.0
+    assert sent(event, 4600.0, with_parts=True)["ago"] == 3600.0
+    assert "ago" not in sent(event, 1000.3, with_parts=True)
+    assert "ago" not in sent(event, 900.0, with_parts=True)
+
+
+def test_the_first_release_is_told_no_part(tmp_path):
+    """Its hub refuses the whole event for one field more."""
+    log = journal.load(tmp_path / "events.jsonl")
+    event = log.add("takeover", "web/web.1", "n1 is dead", 1000.0, peer="n1", took=0.0)
+    told = sent(event, 4600.0, with_parts=False)
+    assert told.keys() == {"at", "kind", "subject", "text"}
 
 
 def test_lines_of_the_release_before_and_after_are_read(tmp_path):
