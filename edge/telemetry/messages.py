@@ -67,23 +67,25 @@ def read(leaf: str, payload: bytes, now: float) -> Told | None:
     """Return what a message says, None where it says nothing that we know.
 
     ``leaf`` is the topic behind the device's name; ``now`` when it came. Series that
-    no device of ours tells are passed over.
+    no device of ours tells are passed over, and so is whatever is no number.
     """
     if len(payload) > PAYLOAD_MAX:
         return None
     try:
-        said = msgspec.json.decode(payload, type=dict[str, float | str])
+        said = msgspec.json.decode(payload, type=dict[str, object])
     except (msgspec.MsgspecError, UnicodeError, RecursionError):
         return None
     workload, is_past = _workload(leaf, said), leaf == PAST
     if workload is None:
         return None
     numbers = {
-        key: value for key, value in said.items() if is_number(value, at_most=LARGEST)
+        key: float(value)
+        for key, value in said.items()
+        if is_number(value, at_most=LARGEST)
     }
     at = numbers.get(AT, now) if is_past else now
     lasts = numbers.get(LASTS, 0.0) if is_past else 0.0
-    stretch = Stretch(at=float(at), lasts=float(lasts), series=dict(_series(numbers)))
+    stretch = Stretch(at=at, lasts=lasts, series=dict(_series(numbers)))
     return Told(workload=workload, stretch=stretch, is_past=is_past)
 
 
@@ -97,7 +99,7 @@ def is_number(value: object, *, at_most: float) -> TypeGuard[float]:
     )
 
 
-def _workload(leaf: str, said: Mapping[str, float | str]) -> str | None:
+def _workload(leaf: str, said: Mapping[str, object]) -> str | None:
     """Return whose figures they are, "" for the device's own, None for nobody's."""
     if leaf == SYSTEM or (leaf == PAST and OF not in said):
         return ""

@@ -74,12 +74,12 @@ def test_other_topics_are_nobodys(leaf):
         b"\xff",
         b'{"temp_c":NaN}',
         b'{"temp_c":1e999}',
-        b'{"temp_c":{"a":1}}',
+        b'{"temp_c":1,"later":' + b"[" * 8_000 + b"]" * 8_000 + b"}",
         b"[" * 10_000,
         b'{"temp_c":1}' + b" " * messages.PAYLOAD_MAX,
     ],
 )
-def test_what_is_no_flat_json_says_nothing(payload):
+def test_what_is_no_json_or_too_much_says_nothing(payload):
     """It is passed over as a whole."""
     assert messages.read(SYSTEM, payload, now=1.0) is None
 
@@ -88,6 +88,14 @@ def test_odd_series_are_passed_over():
     """Huge numbers, markup, and keys that nobody of ours tells."""
     payload = b'{"temp_c":1e300,"<b>":1,"app_x y":1,"uptime_s":"=1+1","load_1m":1}'
     assert set(messages.read(SYSTEM, payload, now=1.0).stretch.series) == {"load_1m"}
+
+
+@pytest.mark.parametrize("key", ["later", "temp_c"])
+@pytest.mark.parametrize("value", [True, None, [1], {"a": [1]}, 10**30])
+def test_a_newer_device_may_tell_more_than_numbers(key, value):
+    """The figures beside it count."""
+    told = messages.read(SYSTEM, msgspec.json.encode({key: value, "load_1m": 1}), 1.0)
+    assert told.stretch.series == {"load_1m": Span(1.0, 1.0, 1.0)}
 
 
 def test_no_more_series_than_the_hub_can_keep():
