@@ -19,7 +19,7 @@ from edge.documents import (
     Voucher,
 )
 from edge.legible import counted
-from edge.names import DeviceId
+from edge.names import NO_DEVICE, DeviceId
 from edge.trust import authority
 from edge.trust.claim import Claim, Rule
 from edge.trust.ledger import Enrolled
@@ -132,7 +132,18 @@ def _first_member(claim: Claim, voucher: Voucher | None) -> Refused | None:
         return None
     if voucher.key not in claim.signers:
         return _not_authorised("the join key did not sign it")
-    return None if claim.is_replay else _voucher_refusal(claim, voucher)
+    if claim.is_replay:
+        return None
+    return _voucher_refusal(claim, voucher) or _named_like_the_hub(claim, document)
+
+
+def _named_like_the_hub(claim: Claim, document: Member) -> Refused | None:
+    """The hub gives the name to nobody; who has it from an earlier release keeps it."""
+    if document.name not in NO_DEVICE or not claim.ledger.counts_uses or claim.is_held:
+        return None
+    problem = f"no device may be called {document.name!r}: brokers take it for the hub"
+    said = f"{problem}; choose another name with `edge-node run --name`"
+    return Refused(reason="name-taken", problem=said)
 
 
 def _voucher_refusal(claim: Claim, voucher: Voucher) -> Refused | None:

@@ -90,6 +90,24 @@ def test_a_name_stays_with_its_first_key():
     assert reason(hijack, fleet(N1), a.JOIN, N2.sign) == "name-taken"
 
 
+def test_the_hub_lets_no_newcomer_have_its_own_name():
+    """A device of the first release does not mind that name itself."""
+    refused = judge(a.signed(a.member(a.Device("hub"))), fleet(), a.NOW)
+    assert refused.reason == "name-taken"
+    assert "no device may be called 'hub'" in refused.problem
+
+
+def test_a_member_that_is_called_hub_already_stays_one():
+    """After a start, with new keys, at a restored hub, and for its neighbours."""
+    device = a.Device("hub")
+    ledger = took(fleet(), a.member(device), now=None)
+    assert reason(a.member(device), ledger) == "known"
+    assert reason(a.member(device, 2), ledger) == "accepted"
+    held = judge(a.signed(a.member(device)), fleet(), a.NOW, is_held=True)
+    assert isinstance(held, Accepted)
+    assert reason(a.member(device), fleet(counts_uses=False)) == "accepted"
+
+
 def test_a_revoked_devices_name_stays_taken():
     """The next holder of a leaked token does not inherit it, restarted hub or not."""
     revoked = a.revocation(devices=(N1.id,))
