@@ -63,6 +63,15 @@ class UnplacedRow(Struct, frozen=True, kw_only=True):
     problem: Annotated[str, Meta(description="the same in a sentence")] = ""
 
 
+class SealedTextRow(SealedText, frozen=True, forbid_unknown_fields=False):
+    """Text in a box, and the key of the box sealed to each who may read it."""
+
+
+def log_row(log: SealedText | None) -> SealedTextRow | None:
+    """Return the last lines of what failed, as the API tells them."""
+    return SealedTextRow(box=log.box, keys=log.keys) if log else None
+
+
 class FailureRow(Struct, frozen=True, kw_only=True):
     """A replica on which the newest version fails, as its device says."""
 
@@ -70,7 +79,7 @@ class FailureRow(Struct, frozen=True, kw_only=True):
     node: str
     reason: str = ""
     log: Annotated[
-        SealedText | None,
+        SealedTextRow | None,
         Meta(description="its last lines, which operators can open"),
     ] = None
 
@@ -124,7 +133,7 @@ class UnitRow(Struct, frozen=True, kw_only=True):
     online: bool = True
     reason: str = ""
     log: Annotated[
-        SealedText | None,
+        SealedTextRow | None,
         Meta(description="the last lines of what failed, which operators can open"),
     ] = None
 

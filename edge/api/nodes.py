@@ -8,7 +8,7 @@ from typing import Annotated
 
 from msgspec import Meta, Struct
 
-from edge.model import Facts
+from edge.model import Facts, Port
 from edge.names import Counter
 
 STATES = (
@@ -29,8 +29,14 @@ STATES = (
 At = Annotated[float, Meta(description="seconds since the epoch, 0 for never")]
 
 
+class PortRow(Port, frozen=True, forbid_unknown_fields=False):
+    """A published port; ``host`` is the device's, ``container`` inside."""
+
+
 class FactsRow(Facts, frozen=True, forbid_unknown_fields=False):
     """What a device is, as it says itself."""
+
+    ports: Annotated[tuple[PortRow, ...], Meta(max_length=1024)] = ()
 
 
 class NodeRow(Struct, frozen=True, kw_only=True, gc=False):

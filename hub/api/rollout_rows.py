@@ -9,7 +9,7 @@ from collections.abc import Iterable, Mapping
 
 from msgspec import Struct, field
 
-from edge.api.deployments import ControlRow, Revision, RolloutRow, UnitRow
+from edge.api.deployments import ControlRow, Revision, RolloutRow, UnitRow, log_row
 from edge.documents import Control, Deployment
 from edge.model import ReplicaPlace
 from edge.names import NodeName, Slot
@@ -166,5 +166,5 @@ def _unit(unit: Unit, stage: Stage) -> UnitRow:
         bad=unit.bad,
         online=unit.online,
         reason=unit.reason,
-        log=unit.log,
+        log=log_row(unit.log),
     )

@@ -20,6 +20,7 @@ from edge.api.deployments import (
     FailureRow,
     Status,
     UnplacedRow,
+    log_row,
 )
 from edge.api.nodes import FactsRow, JobRow, NeighbourRow, NodeRow, Nodes, ReplicaRow
 from edge.documents import schemas
@@ -158,7 +159,7 @@ def _failing(view: FleetView, name: str, version: int) -> Iterator[FailureRow]:
                     slot=each.slot,
                     node=standing.name,
                     reason=each.reason,
-                    log=each.sealed_log,
+                    log=log_row(each.sealed_log),
                 )
 
 

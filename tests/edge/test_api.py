@@ -1,17 +1,28 @@
 """Hubs and readers of different releases understand each other."""
 
+import importlib
+import pkgutil
 from pathlib import Path
 from typing import Any
 
 import msgspec
 import pytest
+from msgspec import inspect
 
+from edge import api
 from edge.api.hub import Error
 from edge.api.nodes import NodeRow
 from hub.api import openapi
 
 GOLDEN = Path(__file__).parents[1] / "golden/answers.jsonl"
 FIRST = [msgspec.json.decode(line) for line in GOLDEN.read_text().splitlines()]
+MODULES = [f"edge.api.{each.name}" for each in pkgutil.iter_modules(api.__path__)]
+SHAPES = [
+    each
+    for name in MODULES
+    for each in vars(importlib.import_module(name)).values()
+    if isinstance(each, msgspec.StructMeta) and each.__module__ == name
+]
 
 
 def is_within(old: Any, new: Any) -> bool:
@@ -40,3 +51,42 @@ def test_a_newer_hub_may_say_more():
     row = {"name": "n1", "id": "d-1", "site": "home", "labels": {}, "state": "ready"}
     read = msgspec.convert({**row, "facts": facts, "colour": "green"}, NodeRow)
     assert (read.state, read.facts.cpus) == ("ready", 4)
+
+
+def example(kind: inspect.Type, more: dict[str, Any]) -> Any:
+    """A value that has every part there can be, each object with ``more`` in it."""
+    match kind := kind.type if isinstance(kind, inspect.Metadata) else kind:
+        case inspect.UnionType():
+            return example(kind.types[0], more)
+        case inspect.StructType():
+            return {e.encode_name: example(e.type, more) for e in kind.fields} | more
+        case inspect.CollectionType():
+            return [example(kind.item_type, more)]
+        case inspect.TupleType():
+            return [example(each, more) for each in kind.item_types]
+        case inspect.DictType():
+            return {example(kind.key_type, more): example(kind.value_type, more)}
+    return simple(kind)
+
+
+def simple(kind: inspect.Type) -> Any:
+    """A value without parts."""
+    match kind:
+        case inspect.LiteralType():
+            return kind.values[0]
+        case inspect.IntType() | inspect.FloatType():
+            return kind.ge or 1
+        case inspect.StrType():
+            return "a" * 42 + "0"  # a name, and a key
+    return {inspect.BoolType: True, inspect.BytesType: "AAAA"}[type(kind)]
+
+
+@pytest.mark.parametrize("shape", SHAPES, ids=lambda each: each.__name__)
+def test_a_field_more_is_passed_over_at_every_level(shape):
+    """One strict part, however deep, would make the whole answer unreadable."""
+    plain, newer = (
+        msgspec.json.encode(example(inspect.type_info(shape), more))
+        for more in ({}, {"later": [{"colour": "green"}]})
+    )
+    read = msgspec.json.decode(newer, type=shape)
+    assert read == msgspec.json.decode(plain, type=shape)

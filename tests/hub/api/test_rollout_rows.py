@@ -2,8 +2,7 @@ from typing import Any
 
 import pytest
 
-from edge.api.deployments import ControlRow, RolloutRow, UnitRow
-from edge.model import SealedText
+from edge.api.deployments import ControlRow, RolloutRow, SealedTextRow, UnitRow
 from hub.api import rollout_rows
 from tests.support import builders, staged
 from tests.support.staged import LIMITS, N1, N2, N3, Hub, version
@@ -70,7 +69,7 @@ def test_a_failure_is_told_with_its_last_lines() -> None:
     assert (told.bad, told.reason, told.log) == (
         True,
         "it exits",
-        SealedText(box="last words", keys={}),
+        SealedTextRow(box="last words", keys={}),
     )
 
 
