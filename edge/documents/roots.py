@@ -24,7 +24,8 @@ class Scope(model.Value, frozen=True):
     labels: Labels = {}
     host: bool = False
     """Whether what it deploys may reach the device itself: its folders, hardware,
-    network and kernel (`edge.trust.host`). The empty scope may."""
+    network and kernel (`edge.trust.host`). The empty scope may. It came later, yet has
+    no `Since`: trust was signed with it as schema 1."""
 
 
 class Operator(model.Value, frozen=True):

@@ -8,6 +8,7 @@ import click
 import msgspec
 
 from edge import documents
+from edge.api.nodes import NodeRow
 from edge.ctl.commands.token import revocation
 from edge.ctl.fleet import approval, leftovers, trust_chain
 from edge.ctl.fleet.fleet import DEVICES, OPERATOR_KEY, Fleet, open_fleet
@@ -81,13 +82,16 @@ def add(  # noqa: PLR0913 - one parameter for each thing root says
         labels=approval.parse_labels(labels),
         host=host,
     )
-    if host:
-        _check_host(limits, is_yes=yes)
+    if host and not limits.name:
+        problem = "cannot add --host to an operator without a scope"
+        raise ConfigError(f"{problem}: it reaches devices anyway; leave --host out")
     now = time.time()
     made = Operator(
         name=name, key=key, seal=seal, expires_at=now + expires, scope=limits
     )
     with open_fleet(chosen.context) as opened:
+        if host:
+            _check_host(opened, is_yes=yes)
         signer = _ready(opened, root_key)
         version = opened.memory.next_version("trust")
         _publish(
@@ -208,21 +212,34 @@ def list_operators(chosen: Chosen) -> None:
     terminal.show(tables.table(("NAME", "UNTIL", "SCOPE", "KEY"), rows))
 
 
-def _check_host(limits: Scope, *, is_yes: bool) -> None:
-    """Ask before root says what older versions cannot read; some name none."""
-    if not limits.name:
-        problem = "cannot add --host to an operator without a scope"
-        raise ConfigError(f"{problem}: it reaches devices anyway; leave --host out")
+def _check_host(opened: Fleet, *, is_yes: bool) -> None:
+    """Refuse what the hub or a device cannot read, and ask about those not known."""
+    if opened.trust.hubs:
+        opened.sync_trust()
+        trust_chain.check_host(opened.hub.word().schema, _devices(opened))
     needed = "the hub and every device must run this version of Tutti, or a later one"
     terminal.tell(f"--host: {needed};")
     terminal.tell("  an older one takes no word of root while an operator has --host")
-    terminal.tell("  `edgectl get nodes -o wide` shows the versions of devices")
+    terminal.tell("  that goes for devices that never reported, or join later, too")
     if is_yes:
         return
     if not sys.stdin.isatty():
         problem = "cannot ask whether the hub and every device are new enough"
         raise ConfigError(f"{problem} for --host; add --yes when they are")
     click.confirm("Are they all new enough?", abort=True, err=True)
+
+
+def _devices(opened: Fleet) -> tuple[NodeRow, ...]:
+    """Return what the hub knows of them; it tells only operators, and root is none."""
+    why = "that takes an operator's key"
+    if (opened.folder / OPERATOR_KEY).exists():
+        try:
+            return opened.hub.nodes()
+        except EdgeError as error:
+            why = str(error)
+    advice = "see `edgectl get nodes -o wide`"
+    terminal.tell(f"cannot see whether a device is too old: {why}; {advice}")
+    return ()
 
 
 def _ready(opened: Fleet, path: Path | None) -> SigningKey:

@@ -4,10 +4,14 @@ A trust document is always the one before with one thing changed and the next nu
 so nothing is lost by the way. Root names hubs and operators; it says nothing else.
 """
 
+from collections.abc import Iterable
+
 import msgspec
 
-from edge.documents import HubSite, KeySet, Operator, Trust
+from edge.api.nodes import NodeRow
+from edge.documents import HubSite, KeySet, Operator, Trust, schemas
 from edge.errors import ConfigError
+from edge.legible import few
 from edge.trust import hubkeys
 from edge.trust.hubkeys import HubKeys
 
@@ -52,6 +56,19 @@ def with_operator(trust: Trust, operator: Operator, version: int, now: float) ->
     others = tuple(each for each in trust.operators if each.name != operator.name)
     found = sorted((*others, operator), key=lambda each: each.name)
     return _next(trust, version, now, operators=tuple(found))
+
+
+def check_host(hub: int, nodes: Iterable[NodeRow]) -> None:
+    """Refuse `Scope.host` for a fleet in which somebody reads only the first schema.
+
+    That field has no schema number, so nothing else keeps it from them. ``hub`` is the
+    number that the hub reads.
+    """
+    old = ["the hub"] if hub == schemas.FIRST else []
+    old += [e.name for e in nodes if e.schema == schemas.FIRST and e.state != "revoked"]
+    if old:
+        problem = f"cannot add --host: {few(old)} would take no word of root any more"
+        raise ConfigError(f"{problem}, being too old for it; upgrade first")
 
 
 def without_operator(trust: Trust, name: str, version: int, now: float) -> Trust:

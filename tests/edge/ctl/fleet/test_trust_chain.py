@@ -2,6 +2,7 @@
 
 import pytest
 
+from edge.api.nodes import NodeRow
 from edge.ctl.fleet import trust_chain
 from edge.documents import Scope
 from edge.errors import ConfigError
@@ -75,3 +76,18 @@ def test_the_last_one_stays_and_a_stranger_is_not_there(name, said):
     """A fleet without operators could never be changed again but by root."""
     with pytest.raises(ConfigError, match=said):
         trust_chain.without_operator(a.trusted(), name, 2, a.NOW)
+
+
+def row(name: str, schema: int, state: str = "ready") -> NodeRow:
+    """A device that reads this schema number."""
+    return NodeRow(name=name, id="", site="", labels={}, state=state, schema=schema)
+
+
+def test_reaching_the_host_waits_for_all_who_could_not_read_it():
+    """They are named. Who is revoked needs no word of root."""
+    others = [row("n1", 2), row("n2", 1, "revoked"), row("n3", 0)]
+    trust_chain.check_host(2, others)
+    with pytest.raises(ConfigError, match="--host: the hub would"):
+        trust_chain.check_host(1, others)
+    with pytest.raises(ConfigError, match="--host: n4, n5 would"):
+        trust_chain.check_host(2, [*others, row("n4", 1), row("n5", 1, "offline")])
