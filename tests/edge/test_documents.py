@@ -114,9 +114,12 @@ def test_no_kind_is_taken_for_another(document):
 @pytest.mark.parametrize("document", ONE_OF_EACH, ids=kind)
 def test_unknown_fields_are_refused(document):
     """A device never half-understands an order; what is told may be more."""
-    body = documents.encode(document)
-    is_told = type(document) in documents.TOLD
-    assert refused(document, body[:-1] + b',"later":1}') is not is_told
+    body = documents.encode(document)[:-1] + b',"later":1}'
+    if type(document) in documents.TOLD:
+        assert documents.parse(kind(document), body) == document
+    else:
+        with pytest.raises(WireError, match="unknown field `later`"):
+            documents.parse(kind(document), body)
 
 
 @pytest.mark.parametrize("document", ONE_OF_EACH, ids=kind)

@@ -132,6 +132,12 @@ def test_a_last_will_is_a_hint(ear: Ear) -> None:
     assert ear.state.presence[N1.id].is_online
 
 
+def test_a_newer_device_may_say_more_in_its_status(ear: Ear) -> None:
+    """What is known of it counts."""
+    assert ear.hear("n1/status", b'{"state":"offline","later":[1]}').is_change
+    assert not ear.state.presence[N1.id].is_online
+
+
 def test_a_device_says_that_it_has_just_connected(ear: Ear) -> None:
     """Each time, also where nobody noticed that it was away."""
     for _ in range(2):
@@ -250,6 +256,12 @@ def test_an_event_is_kept_with_the_hubs_time_and_the_devices_name(ear: Ear) -> N
     """A device's clock may say 1970."""
     (told,) = ear.hear("n1/event", event()).events
     assert (told.at, told.kind, told.subject) == (NOW, "failed", "n1 web/web.1")
+
+
+def test_a_newer_device_may_say_more_in_an_event(ear: Ear) -> None:
+    """The parts that are known stay."""
+    (told,) = ear.hear("n1/event", event(term=2, later={"a": [1]})).events
+    assert (told.kind, told.term) == ("failed", 2)
 
 
 def test_an_event_cannot_command_a_terminal(ear: Ear) -> None:

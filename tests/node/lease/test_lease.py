@@ -2,6 +2,7 @@
 
 import random
 
+import msgspec
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
@@ -272,6 +273,17 @@ def test_random_bytes_are_no_message(body: bytes) -> None:
     """Nothing raises."""
     found = lease.decode(body)
     assert found is None or lease.decode(lease.encode(found)) == found
+
+
+@pytest.mark.parametrize(
+    "message",
+    [request(), Granted(SLOT, 1, 1), Denied(SLOT, 1, 1, "held"), Released(SLOT, 1, 1)],
+)
+def test_a_newer_neighbour_may_say_more(message: lease.LeaseMessage) -> None:
+    """In the message and in its note; or no lease would be had in a mixed site."""
+    said = msgspec.msgpack.decode(lease.encode(message))
+    said = [[*each, "later"] if isinstance(each, list) else each for each in said]
+    assert lease.decode(msgspec.msgpack.encode([*said, {"later": 1}])) == message
 
 
 class Site:

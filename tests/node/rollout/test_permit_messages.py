@@ -1,5 +1,6 @@
 """What devices say of switches survives the wire, and nothing else becomes it."""
 
+import msgspec
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
@@ -34,6 +35,19 @@ def test_messages_come_back_and_are_no_lease_messages(message: Ask | Answer) -> 
         permit_messages.decode_message(lease.encode(lease.Released("web/web.1", 1, 1)))
         is None
     )
+
+
+def longer(body: bytes) -> bytes:
+    """The same with one field more, as a later release may send it."""
+    return msgspec.msgpack.encode([*msgspec.msgpack.decode(body), {"later": 1}])
+
+
+def test_a_newer_neighbour_may_say_more() -> None:
+    """Of its intent, and when it asks or answers."""
+    assert permit_messages.decode(longer(permit_messages.encode(INTENT))) == INTENT
+    for message in MESSAGES:
+        body = longer(permit_messages.encode_message(message))
+        assert permit_messages.decode_message(body) == message
 
 
 @given(st.binary(max_size=200))
