@@ -7,7 +7,7 @@ from collections.abc import Sequence
 
 from edge import names
 from edge.machines import DISKS, QEMU
-from edge.manifest import references, scalars
+from edge.manifest import references, scalars, sections
 from edge.manifest.fields import Place, Table
 from edge.model import MIB, Volume, Workload
 from edge.placement import slot_kinds
@@ -84,7 +84,7 @@ def check(table: Table, workload: Workload) -> None:
         problem = "cannot give a guest the device's network"
         raise at("network").error(f"{problem}: leave it out, and write `ports`")
     if workload.health and not workload.health.http:
-        key = "tcp" if workload.health.tcp else "command"
+        key = next(each for each in sections.PROBES if getattr(workload.health, each))
         problem = f"cannot probe a guest by {key}: QEMU would answer in its place"
         raise at("health", key).error(f'{problem}; write http = "http://:80/"')
     for name, target in workload.secrets.items():
