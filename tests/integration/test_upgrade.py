@@ -5,25 +5,40 @@ founds the fleet; then each machine gets today's program on the state that it ha
 """
 
 import json
+import os
 import shutil
 import subprocess
+import time
 from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
 import pytest
 
+from edge import joinfile
 from edge.ctl.commands.lab_fleet import LabFleet
 from edge.lab import state
 from edge.lab.layout import HUB
 from edge.lab.substrate import Substrate
-from tests.support import labs
+from node.device.device import CERTIFICATE, open_device
+from node.failover.decide import SILENT_FOR, UNKNOWN_FOR
+from node.failover.takeover_order import HALF_HOLD
+from node.settings import Settings
+from node.uplink.enrol import enrol
+from tests.support import builders, labs
 from tests.support.labs import ROOT, Lab, wait
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(900)]
 FIRST_RELEASE = "b0045ad"
 SECRET = "correct-horse-battery-staple-7151"
 HUB_FIRST, DEVICES_FIRST = (HUB, "n1", "n2", "n3"), ("n1", "n2", "n3", HUB)
+TAKEN_WITHIN = SILENT_FOR + HALF_HOLD + 5.0
+"""Seconds until a device takes the work of a neighbour whose claims it cannot read."""
+BOB = builders.operator("bob")
+ADD_WITH_HOST = (
+    *("operator", "add", "bob", f"--key={BOB.key}", f"--seal={BOB.seal}"),
+    *("--scope", "bobs", "--host", "--yes"),
+)
 WEB = """
 name = "web"
 
@@ -123,6 +138,22 @@ class Mixed:
             c for n in nodes for name in names for c in self.lab.containers(n, name)
         }
 
+    def told(self, kind: str) -> set[tuple[str, str, str]]:
+        """The hub's newest events of a kind: who told it, of what, and what."""
+        lines = self.before("events", "-o", "json").splitlines()
+        found = (each for each in map(json.loads, lines) if each["kind"] == kind)
+        return {(*e["subject"].partition(" ")[::2], e["text"]) for e in found}
+
+    def lose(self, node: str) -> None:
+        """Take a device's power, and wait until its part of web runs elsewhere."""
+        self.lab.lab("kill", node)
+
+        def is_moved() -> bool:
+            rows = [each for each in self.lab.rows("ps", "web") if each["node"] != node]
+            return len(rows) == 3 and all(each["healthy"] for each in rows)
+
+        wait(is_moved, f"the work of {node} to run elsewhere")
+
     def secret(self, node: str) -> str:
         """What the sensor on a device reads."""
         (container,) = self.lab.containers(node, "sensor")
@@ -169,7 +200,13 @@ def test_a_fleet_goes_over_machine_by_machine(mixed: Mixed, order: tuple[str, ..
     lab = mixed.lab
     before, running = mixed.healthy(), mixed.containers()
     history = mixed.before("events", "-o", "json").splitlines()
+    token = mixed.before("token", "create", "--site", "annex")
+    heard = ("n1", "deployment/web", "deployment 4")
     for version, machine in enumerate(order, 2):
+        if machine == order[-1]:  # n1 is new by now; the hub, if it goes last, is not
+            wait(lambda: heard in mixed.told("accepted"), "an event of a new device")
+            said = lab.edgectl(*ADD_WITH_HOST, code=1).stderr
+            assert f"--host: {'the hub' if machine == HUB else machine} would" in said
         mixed.upgrade(machine)
         assert mixed.healthy() == before
         assert mixed.containers() == running
@@ -181,19 +218,39 @@ def test_a_fleet_goes_over_machine_by_machine(mixed: Mixed, order: tuple[str, ..
     told = lab.edgectl("events", "-o", "json").stdout.splitlines()
     assert any(first <= json.loads(line).items() for line in told)  # and more, by now
 
+    join, folder = joinfile.parse(token), lab.folder / "n4"
+    newcomer = open_device(Settings(state=folder), join, os.urandom, time.time)
+    enrol(newcomer, join, "n4", iter(join.hubs))
+    assert (folder / CERTIFICATE).exists()
+    assert ("n4", "annex") in {(e["name"], e["site"]) for e in lab.rows("get", "nodes")}
 
-def test_a_device_that_is_lost_in_a_mixed_site_is_replaced(mixed: Mixed):
-    """Both releases agree on who takes what."""
-    mixed.upgrade("n1")
-    mixed.healthy()
+
+def test_a_mixed_site_takes_over_from_the_lost_and_from_nobody_else(mixed: Mixed):
+    """Both releases agree on who takes what. Only n1 is new."""
     lab = mixed.lab
-    lab.lab("kill", "n2")
+    mixed.upgrade("n1")
+    places, since = mixed.healthy(), time.monotonic()
+    own = {f"web/{replica}" for replica, (node, _) in places.items() if node == "n1"}
+    running = set(lab.containers("n1", "web"))
 
-    def moved() -> bool:
-        rows = [each for each in lab.rows("ps", "web") if each["node"] != "n2"]
-        return len(rows) == 3 and all(each["healthy"] for each in rows)
+    def takers() -> set[str]:
+        return {node for node, slot, _ in mixed.told("takeover") if slot in own}
 
-    assert wait(moved, "the work of n2 to run elsewhere")
+    # A neighbour that was never heard is not called dead.
+    wait(lambda: time.monotonic() > since + UNKNOWN_FOR, "n1 to hear its neighbours")
+    mixed.lose("n2")
+    wait(
+        lambda: ("n1", "n2") in {each[:2] for each in mixed.told("dead")},
+        "the old hub to hear an event of n1 that has parts",
+    )
+    mixed.before("lab", "boot", "n2", "--name", lab.name)
+    mixed.healthy()
+    wait(lambda: time.monotonic() > since + TAKEN_WITHIN, "n3 to have had its time")
+    assert not takers()
+    assert running <= set(lab.containers("n1", "web"))
+
+    mixed.lose("n1")
+    assert wait(takers, "an old device to say that it took over") <= {"n2", "n3"}
 
 
 def test_the_way_back(mixed: Mixed):
