@@ -7,6 +7,7 @@ asks for it, and costs no device anything otherwise.
 import socket
 import threading
 from collections.abc import Callable
+from contextlib import suppress
 from http import HTTPStatus
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from socketserver import TCPServer
@@ -20,6 +21,8 @@ READS_WITHIN = 30.0
 """Seconds of silence in which a caller is given up."""
 LOOK_EVERY = 86_400.0
 """Seconds; the library's own half second would keep an idle device awake."""
+DIGITS_MAX = 12
+"""Of a length; nobody writes more for a message that fits."""
 AGAIN = "1"
 LATER = "later"
 
@@ -85,25 +88,34 @@ class _Handler(BaseHTTPRequestHandler):
     timeout = READS_WITHIN
     protocol_version = "HTTP/1.1"
 
+    def handle(self) -> None:
+        """Answer until the caller leaves, which it may at any moment."""
+        with suppress(OSError):
+            super().handle()
+
     def do_POST(self) -> None:
         """Run the function, and answer with what it says."""
         length = self.headers.get("Content-Length", "")
         if not (length.isascii() and length.isdecimal()):
             self._answer(Returned(HTTPStatus.LENGTH_REQUIRED))
-        elif int(length[:12]) > MESSAGE_MAX:
+        elif len(length) > DIGITS_MAX or int(length) > MESSAGE_MAX:
             self._answer(Returned(HTTPStatus.REQUEST_ENTITY_TOO_LARGE))
         elif not self.server.room.acquire(blocking=False):
             self._answer(Returned(HTTPStatus.SERVICE_UNAVAILABLE))
         else:
             try:
-                payload = self.rfile.read(int(length))
-                is_later = self.path.partition("?")[2] == LATER
-                self._answer(self.server.serve(payload, is_later))
+                self._answer(self._run(int(length)))
             finally:
                 self.server.room.release()
 
     def log_message(self, *_: object) -> None:
         """Say nothing: each run is told of."""
+
+    def _run(self, length: int) -> Returned:
+        payload = self.rfile.read(length)
+        if len(payload) < length:
+            return Returned(HTTPStatus.BAD_REQUEST)
+        return self.server.serve(payload, self.path.partition("?")[2] == LATER)
 
     def _answer(self, reply: Returned) -> None:
         self.send_response(reply.status)

@@ -1,6 +1,8 @@
 """A function's port, asked by a real client on this machine."""
 
 import http.client
+import socket
+import struct
 import threading
 from contextlib import closing
 
@@ -40,6 +42,36 @@ def test_other_requests_run_nothing(door):
     assert ask(door, method="GET")[0] == 501
     assert ask(door, headers={"Content-Length": str(MESSAGE_MAX + 1)})[0] == 413
     assert ask(door, headers={"Content-Length": "many"})[0] == 411
+    assert ask(door, headers={"Content-Length": f"{MESSAGE_MAX + 1:020}"})[0] == 413
+
+
+def test_a_post_that_breaks_off_is_no_message(door):
+    """Half a label is not printed."""
+    with socket.create_connection(("127.0.0.1", door.port), 5) as line:
+        line.sendall(b"POST / HTTP/1.1\r\nContent-Length: 1000\r\n\r\nnine byte")
+        line.shutdown(socket.SHUT_WR)
+        assert line.recv(100).startswith(b"HTTP/1.1 400")
+
+
+def test_a_caller_may_leave_before_its_answer(capfd):
+    """That is nothing for the device's log."""
+    begun, left, threads = threading.Event(), threading.Event(), []
+
+    def serve(payload, _):
+        threads.append(threading.current_thread())
+        begun.set()
+        left.wait(5)
+        return Returned(200, payload)
+
+    with closing(Door(0, serve)) as door:
+        with socket.create_connection(("127.0.0.1", door.port), 5) as line:
+            line.sendall(b"POST / HTTP/1.1\r\nContent-Length: 2\r\n\r\nhi")
+            assert begun.wait(5)
+            at_once = struct.pack("ii", 1, 0)
+            line.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, at_once)
+        left.set()
+        threads[0].join(5)
+    assert capfd.readouterr().err == ""
 
 
 def test_so_many_callers_wait_and_no_more(monkeypatch):
