@@ -56,6 +56,9 @@ def parse(text: str, *, file: str = "") -> Manifest:
         )
         for key, value, at in tables
     ]
+    for draft in drafts:
+        if problem := _no_broker(draft.template, drafts):
+            raise place.at("workload", draft.name, "run", "topic").error(problem)
     is_together = root.read("together", scalars.flag, default=False)
     if any(draft.template.needs for draft in drafts):
         drafts = _linked(drafts, root, is_together=is_together)
@@ -107,6 +110,30 @@ def _refuse_shared_disks(drafts: list[Draft], top: Place, *, is_together: bool) 
         from edge.manifest.machines import guests  # noqa: PLC0415 - few have any
 
         guests.refuse_shared(found, is_together=is_together)
+
+
+def _no_broker(function: Workload, drafts: list[Draft]) -> str:
+    """Return why a function could never reach its broker, "" where it may."""
+    if function.run is None or not function.run.topic:
+        return ""
+    from edge.runs import sources  # noqa: PLC0415 - few manifests have a function
+
+    source = sources.read(function.run.topic)
+    host = source.host
+    if source.is_address:
+        return ""
+    known = {each.partition("/")[2] for each in function.calls}
+    for each in drafts:
+        if each.template.serves or each.is_exposed:
+            known |= {each.name, *each.template.aliases}
+    problem = f"cannot listen to {host}"
+    if host in known:
+        advice = 'with network = "none": it may call nobody; leave `network` out'
+        return f"{problem} {advice}" if function.network == "none" else ""
+    if any(each.name == host for each in drafts):
+        return f"{problem}: write serves = [{source.port}] in [workload.{host}]"
+    advice = f'write calls = ["DEPLOYMENT/{host}"], or the address of the broker'
+    return f"{problem}: it is no workload that {function.name} may call; {advice}"
 
 
 def _refuse_apart(drafts: list[tuple[Draft, Place]]) -> None:

@@ -19,6 +19,11 @@ class MessageSource(NamedTuple):
     port: int
     topic: str
 
+    @property
+    def is_address(self) -> bool:
+        """Return whether the host may be an address, or a name of the network's."""
+        return "." in self.host or ":" in self.host
+
 
 def read(text: str) -> MessageSource:
     """Return what a source means; raise ValueError with a sentence."""

@@ -1,6 +1,5 @@
 """Where the broker of a function is now: a replica, here or at a neighbour."""
 
-import ipaddress
 from collections.abc import Iterable
 from typing import NamedTuple
 
@@ -26,7 +25,7 @@ def find(
     """
     service = next((e.service for e in reached if e.name == source.host), None)
     if service is None:
-        if _is_elsewhere(source.host):
+        if source.is_address:
             return BrokerPlace(source.host, source.port)
         return f"may not call {source.host}: write `serves` there, or `calls` here"
     if source.port not in {each.port for each in service.serves}:
@@ -37,12 +36,3 @@ def find(
             address, _, port = value.partition(" . ")
             return BrokerPlace(address, int(port), TRIED)
     return f"waits for {service.name}"
-
-
-def _is_elsewhere(host: str) -> bool:
-    """Return whether a host is an address, or a name of the network's."""
-    try:
-        ipaddress.ip_address(host)
-    except ValueError:
-        return "." in host
-    return True

@@ -212,3 +212,39 @@ def test_what_may_be_apart_is_put_on_no_device() -> None:
     """Whoever means it says so in the file."""
     with pytest.raises(ManifestError, match="together = true"):
         bound(TWO.format("", "").replace("true", "false"))
+
+
+LISTENS = f'name = "web"\n{ONE}run = {{{{ topic = "mqtt://{{}}/a" }}}}\n{{}}\n'
+BROKER = '[workload.broker]\nimage = "h:1/broker:1"\n'
+
+
+@pytest.mark.parametrize(
+    ("host", "more"),
+    [
+        ("10.0.0.5", ""),
+        ("[2001:db8::5]", ""),
+        ("mqtt.lan", ""),
+        ("broker", 'calls = ["site/broker"]'),
+        ("broker", f"{BROKER}serves = [1883]"),
+        ("broker", f'{BROKER}serves = ["exposed"]'),
+        ("mqtt", f'{BROKER}serves = [1883]\naliases = ["mqtt"]'),
+    ],
+)
+def test_a_broker_is_an_address_or_may_be_called(host: str, more: str) -> None:
+    """Whether another deployment accepts it, `plan` says."""
+    assert manifest.parse(LISTENS.format(host, more))
+
+
+@pytest.mark.parametrize(
+    ("host", "more", "advice"),
+    [
+        ("nobody", 'calls = ["site/broker"]', 'calls = ["DEPLOYMENT/nobody"]'),
+        ("broker", BROKER, "serves = [1883] in [workload.broker]"),
+        ("broker", f'network = "none"\n{BROKER}serves = [1883]', "leave `network` out"),
+    ],
+)
+def test_another_broker_is_refused(host: str, more: str, advice: str) -> None:
+    """The function would wait for ever."""
+    error = refusal(LISTENS.format(host, more))
+    assert (error.path, error.line) == ("workload.web.run.topic", 4)
+    assert advice in str(error)
