@@ -57,11 +57,12 @@ RUN_ELSEWHERE = {
     "attempts": "write `retries`: how often it may be started again",
     "backoffLimit": "write `retries`",
     "cron": "write `at`",
+    "http_private": "`ports` opens a function to the LAN; leave it out",
     "schedule": "write `at`",
     "startingDeadlineSeconds": "write `late`",
     "timezone": "write `zone`",
 }
-"""What Kubernetes and Nomad call these keys."""
+"""What Kubernetes and Nomad call these keys, and what only documents have."""
 CAUSES = ("at", "called", "topic", "http")
 NOT_OF_RUNS = {
     "health": "a job is judged by its exit code",
@@ -166,6 +167,7 @@ def run(table: Table) -> Run | None:
         called=inner.read("called", scalars.flag, default=False),
         topic=inner.read("topic", _topic, ""),
         http=inner.read("http", scalars.whole(1, parts.PORT_MAX), 0),
+        http_private="http" in inner,
         retries=inner.read("retries", scalars.whole(0, RETRIES_MAX), 0),
         timeout=inner.read("timeout", scalars.duration(*TIMEOUT), default.timeout),
     )
@@ -277,7 +279,7 @@ def _served(value: object) -> Serve | None:
 def aliases(table: Table, name: str) -> tuple[str, ...]:
     """Return further names of a workload that serves."""
     found = table.items("aliases", parts.alias)
-    if found and not table.content.get("serves"):
+    if found and not _has_port(table):
         problem = "cannot be called by another name without a port"
         raise table.error("aliases", f"{problem}: write serves = [ … ] as well")
     if len(found) > ALIASES_MAX:
@@ -307,7 +309,7 @@ def calls(table: Table, deployment: str) -> tuple[str, ...]:
 def accepts(table: Table, deployment: str) -> tuple[str, ...]:
     """Return the workloads of other deployments that may call one."""
     found = _partners(table, "accepts", deployment)
-    if found and not table.content.get("serves"):
+    if found and not _has_port(table):
         problem = "cannot be called without a port"
         raise table.error("accepts", f"{problem}: write serves = [ … ] as well")
     return found
@@ -332,10 +334,20 @@ def publish(table: Table) -> Publish:
 def reach(table: Table) -> Reach:
     """Return from where a workload may be called."""
     found = table.read("reach", scalars.choice(REACHED), REACHED[0])
-    if found != "site" and not table.content.get("serves"):
+    if found != "site" and not _has_port(table):
         problem = "cannot be called from other sites without a port"
         raise table.error("reach", f"{problem}: write serves = [ … ] as well")
     return found
+
+
+def http(table: Table) -> int:
+    """Return the port of a function that POSTs start, 0 for any other workload."""
+    found = run(table)
+    return found.http if found else 0
+
+
+def _has_port(table: Table) -> bool:
+    return bool(table.content.get("serves") or http(table))
 
 
 def _partners(table: Table, key: str, deployment: str) -> tuple[str, ...]:

@@ -333,7 +333,8 @@ def _ports(table: Table) -> tuple[Port, ...]:
         problem = f"cannot publish {len(found)} ports: at most {parts.PORTS_MAX}"
         raise table.error("ports", f'{problem}; with network = "host" all are open')
     network = table.content.get("network", "bridge")
-    if found and network != "bridge":
+    http = sections.http(table) if found else 0
+    if network != "bridge" and not all(ports.leads_to(each, http) for each in found):
         why = "its ports are the device's own" if network == "host" else "it has none"
         advice = f"cannot publish ports with network = {scalars.shown(network)}: {why}"
         raise table.error("ports", f"{advice}; leave `ports` out")
@@ -344,6 +345,11 @@ def _ports(table: Table) -> tuple[Port, ...]:
                 twice = f"port {ports.spelled(port)} of the device twice"
                 problem = f"cannot publish {twice}"
                 raise table.place.at("ports", index).error(problem)
+            if ports.leads_to(port, http) and port.host < ports.FUNCTIONS_FROM:
+                problem = f"cannot open port {port.host} of a device for a function"
+                usual = f'"{ports.FUNCTION_USUAL}:{http}"'
+                advice = f"write one from {ports.FUNCTIONS_FROM} on, such as {usual}"
+                raise table.place.at("ports", index).error(f"{problem}: {advice}")
         before += item
     return found
 

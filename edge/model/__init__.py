@@ -213,11 +213,13 @@ class Run(Value, frozen=True):
     topic: Text = ""
     """Each message there starts it: ``mqtt://broker/press/+/done``."""
     http: Annotated[int, Meta(ge=0, le=65535)] = 0
-    """Each POST to this port of its device starts it; 0 for none."""
+    """Each POST to this port starts it; 0 for none."""
     retries: Annotated[int, Meta(ge=0, le=100)] = 0
     """Further starts after a failure, a time-out or an interruption."""
     timeout: Annotated[float, Meta(ge=1, le=7 * 86_400)] = 3600.0
     """Seconds until it is stopped, and has failed."""
+    http_private: Annotated[bool, Since(10)] = False
+    """Whether `http` is a port under its name, as manifests say, or its device's."""
 
     @property
     def is_once(self) -> bool:

@@ -204,9 +204,12 @@ def _has_ports(ask: Ask, _node: NodeView, load: Load) -> str | None:
 
 def _has_foreign_ports(ask: Ask, node: NodeView, _load: Load) -> str | None:
     own = ask.was.ports if ask.was else ()
+    # What was signed without `ports` for its function has one all the same.
+    heard = ports.of_function(ask.was) if ask.was else ()
     for port in ask.workload.ports:
         is_busy = any(ports.clash(port, busy) for busy in node.ports)
-        if is_busy and port not in own:
+        is_own = port in own or any(ports.clash(port, each) for each in heard)
+        if is_busy and not is_own:
             return f"port {ports.spelled(port)} is taken by a program of the device"
     return None
 

@@ -11,6 +11,7 @@ from msgspec import Struct
 from edge.documents import Deployment
 from edge.model import Serve, Workload
 from edge.names import deployment_of
+from edge.placement.ports import function_port
 from edge.services import addresses
 
 DOMAIN = "internal"
@@ -51,7 +52,14 @@ def services(deployments: Mapping[str, Deployment]) -> tuple[Service, ...]:
 
 def is_served(workload: Workload) -> bool:
     """Return whether it has ports that answer, and an address of its own for them."""
-    return bool(workload.serves) and workload.network == "bridge"
+    return bool(serves(workload))
+
+
+def serves(workload: Workload) -> tuple[Serve, ...]:
+    """Return the ports under its name: those of its containers, and a function's."""
+    found = workload.serves if workload.network == "bridge" else ()
+    http = function_port(workload)
+    return tuple(dict.fromkeys((*found, Serve(port=http)))) if http else found
 
 
 def is_reached_from_afar(workload: Workload) -> bool:
@@ -80,8 +88,8 @@ def may_call(of: str, caller: Workload, its: str, service: Workload) -> bool:
     """
     if caller.network == "none" or not is_served(service):
         return False
-    if of == its:
-        return True
+    if of == its:  # a function that asked itself would wait for its own end
+        return caller.name != service.name or bool(service.serves)
     is_called = f"{its}/{service.name}" in caller.calls
     return is_called and f"{of}/{caller.name}" in service.accepts
 
@@ -175,7 +183,7 @@ def _service(deployment: str, workload: Workload) -> Service:
         deployment=deployment,
         workload=workload.name,
         address=addresses.address(deployment, workload.name),
-        serves=workload.serves,
+        serves=serves(workload),
         aliases=workload.aliases,
     )
 

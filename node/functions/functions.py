@@ -1,4 +1,4 @@
-"""Gives each function of this device its ear: a subscription, or a port.
+"""Gives each function of this device its ear: a subscription, or ports.
 
 Both put what comes into the function's inbox; `node.runs` has it run.
 """
@@ -9,8 +9,9 @@ from http import HTTPStatus
 from msgspec import Struct, field
 
 from edge.errors import StoreError
-from edge.model import Run
+from edge.model import Port, Run, Workload
 from edge.names import Slot
+from edge.placement import ports
 from edge.runs import sources
 from edge.services import policy
 from node.containers.config import run_files
@@ -18,6 +19,7 @@ from node.containers.replica import Replica
 from node.desired.agent import Agent
 from node.functions import places
 from node.functions.listening import Listening
+from node.network.table import ADMITTED, EVERY_IPV4, Ear
 from node.network.traffic import Traffic
 from node.runs.runs import Runs
 
@@ -25,6 +27,9 @@ LOOK_EVERY = 0.05
 """Seconds between looks while a caller waits for the end of a run."""
 AGAIN_AFTER = 5.0
 """Seconds until a port that is taken is tried again."""
+
+Cause = tuple[Run | None, tuple[Port, ...]]
+"""Where messages come from; while that stays, a function keeps its ear."""
 
 
 class Functions(Struct, kw_only=True):
@@ -35,7 +40,8 @@ class Functions(Struct, kw_only=True):
     traffic: Traffic
     changed: asyncio.Event
     """Set after each look at what is to run here."""
-    _tasks: dict[Slot, tuple[Run, asyncio.Task[None]]] = field(default_factory=dict)
+    _tasks: dict[Slot, tuple[Cause, asyncio.Task[None]]] = field(default_factory=dict)
+    _ears: dict[Slot, Ear] = field(default_factory=dict)
 
     async def run(self) -> None:
         """Follow which functions there are, until cancelled."""
@@ -48,22 +54,23 @@ class Functions(Struct, kw_only=True):
                     if each.workload.run and each.workload.run.is_function
                 }
                 for slot, (before, task) in list(self._tasks.items()):
-                    if slot not in wanted or wanted[slot].workload.run != before:
+                    if slot not in wanted or _cause(wanted[slot].workload) != before:
                         task.cancel()
+                        if before[1]:  # its ports may be wanted again at once
+                            await asyncio.wait([task])
                         del self._tasks[slot]
                         self.runs.troubles.pop(slot, None)
                 for slot in wanted.keys() - self._tasks.keys():
-                    cause = wanted[slot].workload.run
-                    if cause is not None:
-                        task = group.create_task(self._hear(wanted[slot], cause))
-                        self._tasks[slot] = (cause, task)
+                    task = group.create_task(self._hear(wanted[slot]))
+                    self._tasks[slot] = (_cause(wanted[slot].workload), task)
                 await self.changed.wait()
 
-    async def _hear(self, function: Replica, cause: Run) -> None:
-        if cause.topic:
+    async def _hear(self, function: Replica) -> None:
+        cause = function.workload.run
+        if cause and cause.topic:
             await self._listen(function, cause.topic)
         else:
-            await self._open(function, cause.http)
+            await self._open(function)
 
     async def _listen(self, function: Replica, topic: str) -> None:
         source, ledger = sources.read(topic), self.agent.ledger
@@ -81,8 +88,12 @@ class Functions(Struct, kw_only=True):
             says=lambda trouble: self._note(function.slot, trouble),
         ).run()
 
-    async def _open(self, function: Replica, port: int) -> None:
-        """Have a port open for as long as this task lives."""
+    async def _open(self, function: Replica) -> None:
+        """Have its ports open for as long as this task lives.
+
+        Who calls it by name is led to one that the kernel chose; those of the LAN are
+        what the manifest says.
+        """
         # The server's modules are for devices that have such a function.
         from node.functions.web import Door, Returned  # noqa: PLC0415
 
@@ -92,18 +103,36 @@ class Functions(Struct, kw_only=True):
             answer = self._answer(function, payload, is_later=is_later)
             return Returned(*asyncio.run_coroutine_threadsafe(answer, loop).result())
 
-        while True:
-            try:
-                door = Door(port, serve)
-                break
-            except OSError as error:
-                self._note(function.slot, f"cannot open port {port}: {error.strerror}")
-                await asyncio.sleep(AGAIN_AFTER)
-        self._note(function.slot, "")
+        async def opened(address: str, port: int, mark: int = 0) -> Door:
+            while True:
+                try:
+                    doors.append(Door(port, serve, address=address, mark=mark))
+                except OSError as error:
+                    which = f"port {port}" if port else "a port"
+                    self._note(slot, f"cannot open {which}: {error.strerror}")
+                    await asyncio.sleep(AGAIN_AFTER)
+                else:
+                    return doors[-1]
+
+        slot, workload, doors = function.slot, function.workload, list[Door]()
         try:
+            if ports.function_port(workload):
+                door = await opened(EVERY_IPV4, 0, ADMITTED)
+                own = (function.deployment, workload.name)
+                self._ears[slot] = Ear(slot=slot, own=own, port=door.port)
+                self._lead()
+            for each in ports.of_function(workload):
+                await opened(each.address, each.host)
+            self._note(slot, "")
             await asyncio.Event().wait()
         finally:
-            await asyncio.to_thread(door.close)
+            self._ears.pop(slot, None)
+            self._lead()
+            for door in doors:
+                await asyncio.to_thread(door.close)
+
+    def _lead(self) -> None:
+        self.traffic.lead(tuple(self._ears.values()))
 
     async def _answer(
         self, function: Replica, payload: bytes, *, is_later: bool
@@ -136,3 +165,10 @@ class Functions(Struct, kw_only=True):
         if self.runs.troubles.get(slot, "") != trouble:
             self.runs.troubles[slot] = trouble
             self.runs.woken()
+
+
+def _cause(function: Workload) -> Cause:
+    run = function.run
+    if run and run.http:  # callers notice nothing of a new version
+        run = Run(http=run.http, http_private=run.http_private)
+    return run, ports.of_function(function)

@@ -5,7 +5,9 @@ asks for it, and costs no device anything otherwise.
 """
 
 import socket
+import struct
 import threading
+from array import array
 from collections.abc import Callable
 from contextlib import suppress
 from http import HTTPStatus
@@ -25,6 +27,7 @@ DIGITS_MAX = 12
 """Of a length; nobody writes more for a message that fits."""
 AGAIN = "1"
 LATER = "later"
+ATTACH_FILTER, DETACH_FILTER = 26, 27  # SO_ATTACH_FILTER, SO_DETACH_FILTER
 
 
 class Returned(NamedTuple):
@@ -41,9 +44,15 @@ Serve = Callable[[bytes, bool], Returned]
 class Door:
     """One port of this device."""
 
-    def __init__(self, port: int, serve: Serve) -> None:
-        """Listen at once; raises `OSError` where the port is taken."""
-        self._server = _Server(("", port), _Handler)
+    def __init__(
+        self, port: int, serve: Serve, *, address: str = "", mark: int = 0
+    ) -> None:
+        """Listen at once; raises `OSError` where the port is taken.
+
+        With a ``mark``, only callers whose packets the firewall gave it are heard: so
+        nobody is while there are no rules.
+        """
+        self._server = _Server(address, port, mark)
         self._server.serve = serve
         threading.Thread(
             target=self._server.serve_forever,
@@ -65,20 +74,47 @@ class Door:
 
 
 class _Server(ThreadingHTTPServer):
-    """Listens on IPv4 and IPv6 alike."""
+    """Without an address it listens on IPv4 and IPv6 alike."""
 
-    address_family = socket.AF_INET6 if socket.has_ipv6 else socket.AF_INET
     daemon_threads = True
     serve: Serve
+
+    def __init__(self, address: str, port: int, mark: int) -> None:
+        if ":" in address or (not address and socket.has_dualstack_ipv6()):
+            self.address_family = socket.AF_INET6
+        self._mark = mark
+        super().__init__((address, port), _Handler)
+
+    def get_request(self) -> tuple[socket.socket, object]:
+        """Return a caller; who was let in is answered, whatever becomes of rules."""
+        line, caller = super().get_request()
+        if self._mark:
+            line.setsockopt(socket.SOL_SOCKET, DETACH_FILTER, 0)
+        return line, caller
 
     def server_bind(self) -> None:
         """Take both kinds of addresses."""
         self.room = threading.Semaphore(CALLERS_MAX)
         if self.address_family == socket.AF_INET6:
             self.socket.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 0)
+        if self._mark:
+            _hear_only(self.socket, self._mark)
         # The library would ask DNS for our name first, and wait for it.
         TCPServer.server_bind(self)
         self.server_name, self.server_port = "", self.server_address[1]
+
+
+def _hear_only(listening: socket.socket, mark: int) -> None:
+    """Have the kernel drop every packet for a socket that lacks a mark."""
+    steps = (  # classic BPF: what to do, steps to skip if so and if not, with what
+        (0x20, 0, 0, 0xFFFF_F014),  # load the packet's mark
+        (0x15, 0, 1, mark),  # is it this one?
+        (0x06, 0, 0, 0xFFFF_FFFF),  # keep all of it
+        (0x06, 0, 0, 0),  # keep nothing
+    )
+    code = array("B", b"".join(struct.pack("HBBI", *each) for each in steps))
+    program = struct.pack("HP", len(steps), code.buffer_info()[0])
+    listening.setsockopt(socket.SOL_SOCKET, ATTACH_FILTER, program)
 
 
 class _Handler(BaseHTTPRequestHandler):

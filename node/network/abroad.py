@@ -14,6 +14,7 @@ from msgspec import Struct
 from edge.documents import Deployment, Plan, SiteSettings
 from edge.model import Port, Serve
 from edge.names import SLOT
+from edge.placement.ports import function_port
 from edge.services.policy import DOMAIN
 from edge.trust import Ledger
 from netmesh.view import View
@@ -27,6 +28,8 @@ LanNames = Mapping[str, tuple[tuple[str, ...], tuple[str, ...]]]
 """Name → addresses, and ports as DNS spells them."""
 COPIES_MAX = 8
 """Containers of one replica that are told of: two, unless a stop takes long."""
+DEVICE = b"\1"
+"""The place of a device itself, which no container has."""
 SERVING = frozenset({"alive", "suspect"})
 
 
@@ -54,6 +57,8 @@ class Remote(Struct, frozen=True, kw_only=True):
     """"" where it takes no new ones."""
     others: tuple[str, ...] = ()
     """Addresses of copies that only answer what was asked before."""
+    function: str = ""
+    """Where its device takes POSTs for it: ``240.0.5.1 . 4711``."""
 
 
 def said(address: str, others: Iterable[str] = ()) -> bytes:
@@ -62,6 +67,16 @@ def said(address: str, others: Iterable[str] = ()) -> bytes:
     ``address`` takes connections, "" for none; ``others`` are those that took some.
     """
     return bytes([cable.place(address), *sorted(map(cable.place, others))])
+
+
+def said_of_function(port: int) -> bytes:
+    """Return what stands before that where this device listens for a function."""
+    return DEVICE + port.to_bytes(2)
+
+
+def of_containers(body: bytes) -> bytes:
+    """Return what an announcement says of containers."""
+    return body[len(said_of_function(0)) :] if body.startswith(DEVICE) else body
 
 
 def numbers(plan: Plan | None) -> dict[str, int]:
@@ -135,19 +150,23 @@ def _is_there(view: View, device: str) -> bool:
 
 def _remote(number: int, slot: str, body: bytes, is_holder: bool) -> Remote | None:
     parts = SLOT.fullmatch(slot)
+    port = int.from_bytes(body[1:3]) if body.startswith(DEVICE) else 0
+    body = of_containers(body)
     places = [each for each in body if each]
-    is_told = places and len(body) <= COPIES_MAX and all(body[1:])
+    is_told = (places or port) and len(body) <= COPIES_MAX and all(body[1:])
     if parts is None or not is_told:
         return None
-    if min(places) < cable.FIRST or max(places) > cable.LAST:
+    if not all(cable.FIRST <= each <= cable.LAST for each in places):
         return None
-    addresses = [f"{subnet(number)}{place}" if place else "" for place in body]
+    addresses = [f"{subnet(number)}{place}" if place else "" for place in body or b"\0"]
     first, *others = addresses if is_holder else ("", *filter(None, addresses))
+    device = f"{subnet(number)}1"
     return Remote(
         deployment=parts["deployment"],
         workload=parts["workload"],
         address=first,
-        others=tuple(others),
+        others=(*others, device) if port else tuple(others),
+        function=f"{device} . {port}" if port and is_holder else "",
     )
 
 
@@ -201,3 +220,24 @@ def entrances(
         own: tuple(sorted({*served.get(own, ()), *published.get(own, ())}, key=str))
         for own in served.keys() | published.keys()
     }
+
+
+def functions(deployments: Mapping[str, Deployment]) -> dict[Workload, int]:
+    """Return the port of each function that is called by its name."""
+    return {
+        (name, each.name): function_port(each)
+        for name, deployment in deployments.items()
+        for each in deployment.workloads
+        if function_port(each)
+    }
+
+
+def without_functions(
+    served: Mapping[Workload, Collection[Serve]], http: Mapping[Workload, int]
+) -> dict[Workload, tuple[Serve, ...]]:
+    """Return the ports on which containers answer, not their device."""
+    found = {
+        own: tuple(e for e in several if (e.port, e.protocol) != (http.get(own), "tcp"))
+        for own, several in served.items()
+    }
+    return {own: several for own, several in found.items() if several}

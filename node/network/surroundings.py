@@ -69,6 +69,9 @@ class Surroundings:
         self._served: Mapping[tuple[str, str], Collection[Serve]] = {}
         self._by_devices: frozenset[tuple[str, str]] = frozenset()
         self._shared: Mapping[tuple[str, str], Collection[Port]] = {}
+        self._http: Mapping[tuple[str, str], int] = {}
+        self._called: frozenset[tuple[str, str]] = frozenset()
+        """Functions here that anybody may call; for others no tunnel is made."""
         self._ways = doors.Ways()
         self._relay = Lookup(woken)
 
@@ -80,7 +83,8 @@ class Surroundings:
         wires = self._serving(wires)
         self._announce(wires, is_known=bool(number))
         ways = self._ways
-        has_calls = wires.served or wires.shared or any(wires.reached.values())
+        is_called = wires.served or wires.ears or wires.shared
+        has_calls = is_called or any(wires.reached.values())
         is_alone = len(given) == 1 and not ways.ends
         if not number or is_alone or not (has_calls or ways.elsewhere):
             return wires
@@ -133,31 +137,46 @@ class Surroundings:
         ]
 
     def _serving(self, wires: Wires) -> Wires:
-        """Return the wires with what containers here answer on."""
+        """Return the wires with what containers and functions here answer on."""
         ledger = self._agent.ledger
-        here = frozenset((each.deployment, each.workload) for each in wires.plugs)
+        plugged = ((each.deployment, each.workload) for each in wires.plugs)
+        here = frozenset[tuple[str, str]]((*plugged, *(e.own for e in wires.ears)))
         if self._known != (ledger.revision, here):
             self._known = (ledger.revision, here)
-            served = {
-                (each.deployment, each.workload): each.serves
-                for each in policy.services(ledger.deployments)
-                if (each.deployment, each.workload) in here
-            }
-            self._shared = abroad.shared(ledger.deployments)
-            self._served = abroad.entrances(served, self._shared, here)
-            by_devices = self._shared.keys() | policy.open_to_fleet(ledger.deployments)
-            self._by_devices = frozenset(
-                each
-                for each in self._served
-                if each in by_devices or self._is_called_by_devices(*each)
-            )
-            self._ways = doors.of(ledger)
+            self._learn(here)
         return replace(
             wires,
             served=self._served,
+            ears=[each for each in wires.ears if each.own in self._called],
+            http=self._http,
             by_devices=self._by_devices,
             shared=self._shared,
         )
+
+    def _learn(self, here: frozenset[tuple[str, str]]) -> None:
+        """Read what the documents mean for the workloads that are here."""
+        deployments = self._agent.ledger.deployments
+        served = {
+            (each.deployment, each.workload): each.serves
+            for each in policy.services(deployments)
+            if (each.deployment, each.workload) in here
+        }
+        self._shared = abroad.shared(deployments)
+        self._http = abroad.functions(deployments)
+        entrances = abroad.entrances(served, self._shared, here)
+        self._served = abroad.without_functions(entrances, self._http)
+        self._called = frozenset(
+            each
+            for each in here & self._http.keys()
+            if each in self._shared or policy.callers(deployments, *each)
+        )
+        by_devices = self._shared.keys() | policy.open_to_fleet(deployments)
+        self._by_devices = frozenset(
+            each
+            for each in entrances
+            if each in by_devices or self._is_called_by_devices(*each)
+        )
+        self._ways = doors.of(self._agent.ledger)
 
     def _is_called_by_devices(self, deployment: str, workload: str) -> bool:
         deployments = self._agent.ledger.deployments
@@ -196,7 +215,7 @@ def _said(wires: Wires, before: Mapping[str, bytes]) -> dict[str, bytes]:
     found = {}
     for key, copies in running.items():
         first = next((e.address for e in copies if e.name in wires.healthy), "")
-        known = before.get(key, b"")
+        known = abroad.of_containers(before.get(key, b""))
         others = {
             each.address
             for each in copies
@@ -204,6 +223,9 @@ def _said(wires: Wires, before: Mapping[str, bytes]) -> dict[str, bytes]:
         }
         if first or others:
             found[key] = abroad.said(first, sorted(others)[: abroad.COPIES_MAX - 1])
+    for ear in wires.ears:
+        key = f"{abroad.MARK}{ear.slot}"
+        found[key] = abroad.said_of_function(ear.port) + found.get(key, b"")
     return found
 
 

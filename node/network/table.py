@@ -17,12 +17,14 @@ from node.network.abroad import LanNames, Remote
 
 TABLE = "inet tutti"
 ASKED_AT = "127.0.0.1"
-"""Where this device's DNS servers listen."""
+"""Where this device's DNS servers listen, and its functions until it has a number."""
 PLACES, MARK = 20, 0x5475_0000
 """The connections to a service go round so many places, shared out to its replicas."""
 TRIED, TRIES = 0x5476_0000, 255
 """The mark of connections that the daemon tries for a container, and the last number of
 the address that neighbours see then."""
+ADMITTED = 0x5477_0000
+"""The mark of packets that may reach a function."""
 EVERYWHERE = frozenset({"", "::"})
 EVERY_IPV4 = "0.0.0.0"  # noqa: S104 - compared, not bound
 
@@ -31,12 +33,22 @@ SETS = (
     *("asks", "lan_asks", "elsewhere", "far", "welcome"),
     *("may_call", "itself", "itself6"),
     *("inbound", "outbound", "trying", "may_enter", "devices_may_enter"),
+    *("functions", "devices_may_start"),
 )
 
 Table = Mapping[str, Mapping[str, str]]
 """Set or map → element → its value, "" in a set."""
 Reached = Mapping[tuple[str, str], Collection[Name]]
 """Deployment and workload → what it may call."""
+
+
+class Ear(Struct, frozen=True, kw_only=True):
+    """Where this device listens for those who call a function by its name."""
+
+    slot: str
+    own: tuple[str, str]
+    """Its deployment and workload."""
+    port: int
 
 
 class Wires(Struct, frozen=True, kw_only=True):
@@ -52,6 +64,10 @@ class Wires(Struct, frozen=True, kw_only=True):
     """What each workload here may call."""
     served: Mapping[tuple[str, str], Collection[Serve]] = field(default_factory=dict)
     """What each workload here answers on, for those of its site who may call it."""
+    ears: Collection[Ear] = ()
+    """Those of functions here."""
+    http: Mapping[tuple[str, str], int] = field(default_factory=dict)
+    """Function, here or elsewhere → its port that leads to ears, not to containers."""
     by_devices: Collection[tuple[str, str]] = ()
     """Those that may also be called from a device's own network."""
     number: int = 0
@@ -94,17 +110,38 @@ def _entries(wires: Wires) -> Iterator[tuple[str, str, str]]:
     for plug in wires.plugs:
         if plug.address:
             yield from _of(plug, wires)
+    for ear in wires.ears:
+        yield "functions", str(ear.port), ""
+        if ear.own in wires.by_devices:
+            yield "devices_may_start", str(ear.port), ""
     yield from _others(wires)
+    yield from _balanced(wires, away)
+
+
+def _balanced(
+    wires: Wires, away: Mapping[tuple[str, str], list[str]]
+) -> Iterator[tuple[str, str, str]]:
+    """Yield where services lead, and ports that others have a replica for."""
     for service in (*_services(wires.reached), *(each for _, each in wires.welcome)):
-        addresses = _replicas(service, wires)
+        own, addresses = (
+            (service.deployment, service.workload),
+            _replicas(service, wires),
+        )
         for served in service.serves:
             key = f"{service.address} . {served.protocol} . {served.port}"
-            yield from _shared_out("replicas", key, addresses, served.port)
+            ends = [f"{each} . {served.port}" for each in addresses]
+            if (served.port, served.protocol) == (wires.http.get(own), "tcp"):
+                ends = _ears(own, wires) or _far_ears(own, wires)
+            yield from _shared_out("replicas", key, ends)
     for own, addresses in sorted(away.items()):
-        for port in wires.shared[own] if addresses else ():
+        for port in wires.shared[own]:
             key = f"{port.protocol} . {port.host}"
-            yield "shared", key, ""
-            yield from _shared_out("shared_to", key, addresses, port.container)
+            ends = [f"{each} . {port.container}" for each in addresses]
+            if (port.container, port.protocol) == (wires.http.get(own), "tcp"):
+                ends = _far_ears(own, wires)
+            if ends:
+                yield "shared", key, ""
+                yield from _shared_out("shared_to", key, ends)
 
 
 def _others(wires: Wires) -> Iterator[tuple[str, str, str]]:
@@ -164,17 +201,32 @@ def _replicas(service: Service, wires: Wires) -> list[str]:
 
 
 def _far(own: tuple[str, str], wires: Wires) -> list[str]:
-    """Return the addresses of a workload's containers on other devices.
+    """Return the addresses of a workload's containers on other devices."""
+    there = (e for e in wires.remotes if (e.deployment, e.workload) == own)
+    return _turned((each.address for each in there), wires)
 
-    There may be more than places: each device begins with others of them.
-    """
-    found = sorted(
-        each.address
-        for each in wires.remotes
-        if each.address and (each.deployment, each.workload) == own
-    )
+
+def _ears(own: tuple[str, str], wires: Wires) -> list[str]:
+    """Return where this device listens for a function."""
+    return sorted(f"{home(wires)} . {e.port}" for e in wires.ears if e.own == own)
+
+
+def _far_ears(own: tuple[str, str], wires: Wires) -> list[str]:
+    """Return where other devices do."""
+    there = (e for e in wires.remotes if (e.deployment, e.workload) == own)
+    return _turned((each.function for each in there), wires)
+
+
+def _turned(ends: Iterable[str], wires: Wires) -> list[str]:
+    """Return those that are told; of more than places, each device takes others."""
+    found = sorted(filter(None, ends))
     first = wires.number * PLACES % len(found) if found else 0
     return found[first:] + found[:first]
+
+
+def home(wires: Wires) -> str:
+    """Return an address of this device; from a tunnel nothing leads to the loopback."""
+    return f"{abroad.subnet(wires.number)}1" if wires.number else ASKED_AT
 
 
 def changes(want: Table, held: Table) -> str:
@@ -232,12 +284,11 @@ def _services(reached: Reached) -> Iterable[Service]:
 
 
 def _shared_out(
-    where: str, key: str, addresses: list[str], port: int
+    where: str, key: str, ends: list[str]
 ) -> Iterator[tuple[str, str, str]]:
     """Yield which replica has each place of what ``key`` names."""
-    for place in range(PLACES if addresses else 0):
-        address = addresses[place % len(addresses)]
-        yield where, f"{key} . {MARK + place}", f"{address} . {port}"
+    for place in range(PLACES if ends else 0):
+        yield where, f"{key} . {MARK + place}", ends[place % len(ends)]
 
 
 def _lines(

@@ -32,7 +32,7 @@ from node.network.naming import names
 from node.network.naming.resolver import Names, Resolver, for_container, for_lan
 from node.network.serving import serving
 from node.network.surroundings import Surroundings
-from node.network.table import Reached, Table, Wires
+from node.network.table import Ear, Reached, Table, Wires
 
 AGAIN_AFTER = 5.0
 """Seconds until nftables is tried again after it refused."""
@@ -85,6 +85,7 @@ class Traffic:
         """Names of containers that are being stopped."""
         self._cut: frozenset[str] = frozenset()
         """Names of running containers whose cable was gone when we looked."""
+        self._ears: tuple[Ear, ...] = ()
         self._trouble = ""
         self._lock = asyncio.Lock()
         self._abroad: Surroundings | None = None
@@ -165,6 +166,13 @@ class Traffic:
         names = {each.id: each.name for each in self._agent.here.containers}
         self._leaving -= {names.get(container, container)}
         self._woken.set()
+
+    def lead(self, ears: tuple[Ear, ...]) -> None:
+        """Send those who call functions of this device to these."""
+        self._ears = ears
+        # The first table has to wait until the containers are known.
+        if self._is_whole or self._lock.locked():
+            self._woken.set()
 
     def _is_reached_from_afar(self, plug: Plug) -> bool:
         deployment = self._agent.ledger.deployments.get(plug.deployment)
@@ -287,13 +295,15 @@ class Traffic:
             published=(*self._starting.values(), *known),
             healthy=healthy - self._leaving,
             reached=reached,
+            ears=self._ears,
         )
 
     def _alive(self, wires: Wires) -> frozenset[str]:
         """Return the addresses of containers that are there, here and elsewhere."""
         near = (each.address for each in wires.published)
         far = ((each.address, *each.others) for each in wires.remotes)
-        return frozenset((*near, *(address for both in far for address in both)))
+        own = (LOOPBACK, table.home(wires))
+        return frozenset((*own, *near, *(each for both in far for each in both)))
 
     def _with_names(self, wires: Wires, known: Known) -> Wires:
         """Return the wires with where DNS is answered, for containers and LAN."""

@@ -42,6 +42,7 @@ image = "{image}"
 command = ["sh", "-c", "exit 0"]
 resources = {{ memory = "32MiB", cpus = 0.25 }}
 run = {{ http = {port} }}
+ports = ["{port}:{port}"]
 """
 
 

@@ -70,10 +70,10 @@ def _fill(fleet: Fleet) -> None:
     url, hour = messages.broker(fleet), (datetime.now(UTC).hour + 12) % 24
     causes = (
         *(f'topic = "{url}/bench"' for _ in range(TOPICS)),
-        *(f"http = {port}" for port in PORTS),
         *(f'at = "{n} {hour} * * *", zone = "Europe/Berlin"' for n in range(SCHEDULES)),
     )
-    _deploy(fleet, "n1", "jobs", [JOB.format(each) for each in causes])
+    posted = [JOB.format(f"http = {each}") + f"\nports = [{each}]" for each in PORTS]
+    _deploy(fleet, "n1", "jobs", [*map(JOB.format, causes), *posted])
     _deploy(fleet, "n2", "services", [SERVICE] * idle.WORKLOADS)
     wait(lambda: messages.subscribers(fleet) >= TOPICS, "the functions to subscribe")
     fleet.lab.run("n3", f"mosquitto_pub -L {url}/bench -q 1 -m hello")

@@ -248,3 +248,11 @@ def test_another_broker_is_refused(host: str, more: str, advice: str) -> None:
     error = refusal(LISTENS.format(host, more))
     assert (error.path, error.line) == ("workload.web.run.topic", 4)
     assert advice in str(error)
+
+
+def test_two_functions_of_one_device_share_no_port_of_the_lan() -> None:
+    """Under their names both may have the same."""
+    posted = "run = { http = 8095 }"
+    assert manifest.parse(TWO.format(posted, posted))
+    both = [f"{posted}\nports = [8095]"] * 2
+    assert "cannot publish port 8095/tcp" in str(refusal(TWO.format(*both)))

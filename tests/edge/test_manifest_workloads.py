@@ -4,6 +4,7 @@ import msgspec
 import pytest
 
 from edge import manifest
+from edge.documents import schemas
 from edge.errors import ManifestError
 from edge.manifest import workloads
 from edge.model import Port, Scale, Ulimit, Workload
@@ -332,3 +333,25 @@ def test_a_range_that_cannot_work_says_what_to_write(words: str, advice: str) ->
     found = refusal(f"replicas = {words}")
     assert advice in found.problem
     assert found.line == 4
+
+
+def test_a_function_is_given_to_no_device_that_would_open_its_port() -> None:
+    """Nor can a manifest ask for that."""
+    assert schemas.needed(workload("run = { http = 8095 }"))[0] == 10
+    assert schemas.needed(workload("run = { called = true }"))[0] == 8
+    assert "`ports`" in str(refusal("run = { http = 8095, http_private = false }"))
+
+
+def test_a_function_is_called_and_published_as_a_service_is() -> None:
+    """Its device listens for it, so it needs no network of its own."""
+    lines = 'run = { http = 80 }\nnetwork = "none"\naccepts = ["a/b"]\naliases = ["x"]'
+    found = workload(f'{lines}\nreach = "fleet"\nports = ["8080:80"]')
+    assert (found.run.http, found.ports[0].host) == (80, 8080)
+    assert refusal(f'{lines}\nports = ["8080:81"]').path == "workload.app.ports"
+
+
+def test_a_function_gets_no_port_that_its_device_cannot_open() -> None:
+    """edge-node has no capability for those below 1024."""
+    error = refusal('run = { http = 8095 }\nports = [8095, "443:8095"]')
+    assert (error.path, error.line) == ("workload.app.ports[1]", 5)
+    assert '"8080:8095"' in str(error)

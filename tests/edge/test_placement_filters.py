@@ -12,6 +12,7 @@ from edge.model import MIB, Log, Port, Resources, Workload
 from edge.names import NodeName, SiteName, Slot
 from edge.placement import Ask, Load, NodeView, platforms
 from tests.support import builders
+from tests.support.services import POSTED, POSTED_BEFORE
 
 HTTP = Port(host=8080, container=80)
 
@@ -209,6 +210,27 @@ def test_a_port_a_replica_holds_is_its_own() -> None:
     old = builders.workload(ports=(HTTP,))
     new = msgspec.structs.replace(old, env={"A": "1"})
     assert not reason(new, node(ports=(HTTP,)), was=old)
+
+
+def test_a_function_takes_its_port_of_the_lan_alone() -> None:
+    """The one under its name is no port of the device."""
+    opened = builders.workload(run=POSTED, ports=(Port(host=8095, container=8095),))
+    load = Load()
+    load.add(Slot("app/first.1"), opened)
+    why = placement.reason(Ask(deployment="app", workload=opened), node(), load)
+    assert why == "port 8095/tcp is taken by app/first.1"
+    closed = Ask(deployment="app", workload=builders.workload(run=POSTED))
+    assert not placement.reason(closed, node(), load)
+
+
+def test_a_function_that_was_signed_without_ports_may_keep_its_own() -> None:
+    """Its device tells of that port as of a stranger's."""
+    port = Port(host=8095, container=8095)
+    old = builders.workload(run=POSTED_BEFORE)
+    new = builders.workload(run=POSTED, ports=(replace(port, address="10.0.0.1"),))
+    assert not reason(new, node(ports=(port,)), was=old)
+    assert not reason(old, node(ports=(port,)), was=old)
+    assert reason(new, node(ports=(port,)))
 
 
 def test_limits_are_checked_without_a_fleet() -> None:

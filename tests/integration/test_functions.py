@@ -3,12 +3,13 @@
 import re
 import shutil
 import subprocess
+import sys
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
-from tests.support import labs
+from tests.support import inside, labs
 from tests.support.labs import Lab, wait
 
 SITE = """
@@ -42,7 +43,54 @@ busybox tr a-z A-Z < /run/edge/in/message > /run/edge/out/answer
 busybox grep -q fail /run/edge/in/message && exit 3
 exit 0''']
 run = { http = 8095 }
+ports = ["8096:8095"]
+publish = "site"
+
+[workload.own]
+image = "REGISTRY/web:1"
+network = "none"
+command = ["sh", "-c", "echo own > /run/edge/out/answer"]
+run = { http = 80 }
+accepts = ["tills/till"]
 """
+TILLS = """
+name = "tills"
+
+[workload.till]
+image = "REGISTRY/web:1"
+every = "*"
+calls = ["echo/own"]
+
+[workload.other]
+image = "REGISTRY/web:1"
+every = "*"
+"""
+HOOK = """
+name = "hook"
+
+[workload.hook]
+image = "REGISTRY/web:1"
+require = ["has=hook"]
+command = ["sh", "-c", "echo heard > /run/edge/out/answer"]
+run = { http = 8097 }
+"""
+AS_BEFORE = """
+from msgspec.structs import replace
+from edge.ctl.fleet.fleet import open_fleet
+
+fleet = open_fleet()
+fleet.sync_trust()
+fleet.fetch("deployment/")
+known = fleet.ledger.deployments["hook"]
+(hook,) = known.workloads
+hook = replace(hook, run=replace(hook.run, http_private=False))
+parent = fleet.ledger.head(known.stream).digest
+version = known.version + 1
+fleet.submit(replace(known, version=version, parent=parent, workloads=(hook,)))
+"""
+SIXTH = "2001:db8::"
+POST = "curl --silent --globoff --max-time 20 --data-binary hello {} || echo $?"
+REFUSED = "7"
 
 
 @pytest.fixture(scope="module")
@@ -97,12 +145,20 @@ def test_each_message_is_a_run_hub_or_no_hub(lab: Lab) -> None:
     wait(lambda: lab.rows_or_none("ps"), "the hub to be back")
 
 
-def test_a_post_is_answered_by_a_run(lab: Lab) -> None:
+@pytest.fixture(scope="module")
+def homes(lab: Lab) -> dict[str, str]:
+    """Where two functions are: one with a port on the LAN, and one without."""
+    told = lab.edgectl("deploy", lab.manifest("echo", ECHO)).stderr
+    assert "echo is open to the LAN" in told
+    assert "own is closed to the LAN" in told
+    lab.edgectl("deploy", lab.manifest("tills", TILLS))
+    return {row["workload"]: row["node"] for row in lab.rows("ps", "echo")}
+
+
+def test_a_post_is_answered_by_a_run(lab: Lab, homes: dict[str, str]) -> None:
     """With what it wrote, or with the name of the run that failed."""
-    lab.edgectl("deploy", lab.manifest("echo", ECHO))
-    home = lab.rows("ps", "echo")[0]["node"]
-    address = lab.rows("ps", "echo")[0]["address"]
-    url = f"http://{address}:8095/"
+    home = homes["echo"]
+    url = f"http://{lab.address(home)}:8096/"
     said = lab.run(home, f"curl -sS --data-binary hello {url}")
     assert said == "HELLO"
     said = lab.run(home, f"curl -sS --data-binary fail {url}")
@@ -111,9 +167,80 @@ def test_a_post_is_answered_by_a_run(lab: Lab) -> None:
     assert said == "echo/echo@m3"
     wait(lambda: len(lab.rows("runs", "echo")) == 3, "all three to be told")
     (lab.folder / "hello").write_text("hello")
-    assert "echo/echo@m4" in lab.edgectl("run", "echo", "--in", "hello").stderr
+    assert "echo/echo@m4" in lab.edgectl("run", "echo/echo", "--in", "hello").stderr
     told = lab.edgectl("run", "--again", "echo/echo@m2", code=6).stderr
     assert "ended with exit code 3" in told  # its message was "fail"
     told = lab.edgectl("run", "--again", "echo/echo@m1", code=1).stderr
     assert "its message is not kept here" in told
-    lab.edgectl("delete", "echo")
+
+
+def test_the_lan_has_the_ports_of_the_manifest(lab: Lab, homes: dict[str, str]) -> None:
+    """Here on every device of the site, and not the one that is under its name."""
+    for node in ("n1", "n2"):
+        ask = POST.format(f"{lab.address(node)}:8096")
+        wait(lambda ask=ask: lab.run("hub", ask) == "HELLO", f"the port of {node}")
+    assert lab.run("hub", POST.format(f"{lab.address(homes['echo'])}:8095")) == REFUSED
+    rows = {row["service"]: row for row in lab.rows("net", "echo")}
+    assert (rows["echo/echo"]["lan"], rows["echo/own"]["lan"]) == (["8096"], [])
+    address = rows["echo/echo"]["address"]
+    for node in ("n1", "n2"):  # nor by a way of its own to the service's address
+        lab.run("hub", f"ip route replace {address} via {lab.address(node)}")
+        assert lab.run("hub", POST.format(f"{address}:8095")) == REFUSED
+
+
+@pytest.mark.usefixtures("homes")
+def test_who_may_starts_a_function_by_name(lab: Lab) -> None:
+    """On its device and from the other one."""
+    for node in ("n1", "n2"):
+        ask = (lab, node, f"tills/till@{node}", POST.format("own"))
+        wait(lambda ask=ask: inside.run(*ask) == "own", f"an answer on {node}")
+    assert len(lab.rows("net", "ping", "tills/till", "own")) == 2
+
+
+def test_nobody_else_does(lab: Lab, homes: dict[str, str]) -> None:
+    """Not by any address or port of its device, and not while there are no rules."""
+    home = homes["own"]
+    other, lan = "n2" if home == "n1" else "n1", lab.address(home)
+    (row,) = lab.rows("net", "echo/own")
+    led = lab.run(home, "nft list map inet tutti replicas")
+    found = re.search(rf"{row['address']} [^:]*: (\S+) \. (\d+)", led)
+    assert found, led
+    tunnel, port = found.groups()
+    lab.run(home, f"ip address add {SIXTH}5/64 dev eth0 nodad")
+    places = [f"{row['address']}:80", f"{tunnel}:{port}", f"{lan}:80", f"{lan}:{port}"]
+    near = [f"240.0.0.1:{port}", f"[{SIXTH}5]:80", f"[{SIXTH}5]:{port}"]
+    for node, tried in ((home, [*places, *near]), (other, places)):
+        ask = "; ".join(map(POST.format, tried))
+        told = inside.run(lab, node, f"tills/other@{node}", ask)
+        assert told.split() == [REFUSED] * len(tried)
+    ask = "; ".join(map(POST.format, places))
+    assert lab.run(other, ask).split() == [REFUSED] * len(places)
+
+    # The kernel takes callers for a daemon that is held up, and cannot mend the rules.
+    pid = re.findall(r"pid=(\d+)", lab.run(home, f"ss -Hltnp sport = :{port}"))[0]
+    knock = f"curl -s --max-time 1 -w %{{time_connect}} {lan}:{port} || true"
+    try:
+        lab.run(home, f"kill -STOP {pid}; nft flush ruleset")
+        assert float(lab.run("hub", knock)) == 0
+    finally:
+        lab.run(home, f"kill -CONT {pid}")
+    ask = (lab, other, f"tills/till@{other}", POST.format("own"))
+    wait(lambda: inside.run(*ask) == "own", "the rules to be back")
+
+
+def test_what_was_signed_before_keeps_its_port(lab: Lab) -> None:
+    """Until it is deployed again; with the line that the plan gives, also then."""
+    ask = POST.format(f"{lab.address('n1')}:8097")
+    lab.edgectl("node", "label", "n1", "has=hook")
+    lab.edgectl("deploy", lab.manifest("hook", HOOK))
+    assert lab.run("hub", ask) == REFUSED
+    subprocess.run([sys.executable, "-c", AS_BEFORE], env=lab.environment, check=True)
+    wait(lambda: lab.run("hub", ask) == "heard", "the port of the device")
+
+    line = 'ports = ["8097:8097"]'
+    told = lab.edgectl("plan", lab.manifest("hook", HOOK)).stdout
+    assert f"hook is no longer open to the LAN: to open it, add {line}" in told
+    lab.edgectl("deploy", lab.manifest("hook", HOOK + line))
+    wait(lambda: lab.run("hub", ask) == "heard", "the port of the manifest")
+    lab.edgectl("deploy", lab.manifest("hook", HOOK))
+    wait(lambda: lab.run("hub", ask) == REFUSED, "the port to close")

@@ -5,11 +5,13 @@ from typing import Any
 from hypothesis import strategies as st
 
 from edge.documents import Deployment
-from edge.model import Serve
+from edge.model import Run, Serve
 from tests.support import builders
 from tests.support.replicas import a_workload
 
 SQL = (Serve(port=5432),)
+POSTED, POSTED_BEFORE = Run(http=8095, http_private=True), Run(http=8095)
+"""A function as manifests mean it, and as it was signed with schema number 8."""
 WORDS = ("db", "web", "daily")
 FLEET = ("shop", "reports", "till")
 PAIRS = [f"{deployment}/{workload}" for deployment in FLEET for workload in WORDS]

@@ -14,7 +14,7 @@ from edge.ctl.deploy import difference
 from edge.ctl.output import toml
 from edge.documents import Deployment
 from edge.model import MIB, Image, Port, Tmpfs, Workload
-from edge.placement import slot_kinds
+from edge.placement import ports, slot_kinds
 from edge.rollout import strategies
 from edge.rollout.shapes import WHOLE, Rollout, Wave
 
@@ -66,6 +66,9 @@ def _workload(found: Workload, names: Mapping[str, str]) -> dict[str, Any]:
         said["stop_after"] = found.stop_after  # a container's defaults are not its own
         if found.health:
             said["health"]["start_period"] = found.health.start_period
+    if found.run:
+        said["run"].pop("http_private", None)
+    published = dict.fromkeys((*found.ports, *ports.of_function(found)))
     if found.every:
         said.pop("replicas", None)
         if slot_kinds.is_bound(found):
@@ -76,7 +79,7 @@ def _workload(found: Workload, names: Mapping[str, str]) -> dict[str, Any]:
     else:
         said["replicas"] = found.replicas
     spelled: dict[str, Any] = {
-        "ports": [_port(each) for each in found.ports],
+        "ports": [_port(each) for each in published],
         "volumes": [difference.volume(each) for each in found.volumes],
         "tmpfs": [_tmpfs(each) for each in found.tmpfs],
         "serves": [difference.serve(each) for each in found.serves],

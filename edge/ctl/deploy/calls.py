@@ -15,6 +15,7 @@ from edge.errors import EdgeError
 from edge.legible import few
 from edge.model import Serve
 from edge.names import deployment_of
+from edge.placement import ports as published
 from edge.services import policy, reasons
 
 Fleet = Mapping[str, Deployment]
@@ -34,7 +35,10 @@ def told(plan: Plan, before: Fleet, deployment: Deployment) -> Plan:
     return msgspec.structs.replace(
         plan,
         calls=between(before, after, deployment.name),
-        call_notes=notes(after, deployment.name),
+        call_notes=(
+            *notes(after, deployment.name),
+            *_functions(before.get(deployment.name), deployment),
+        ),
     )
 
 
@@ -103,7 +107,7 @@ def _open(deployments: Fleet, name: str) -> dict[tuple[str, str], tuple[Serve, .
                 found[caller, service.name] = service.serves
         for of, other in policy.callers(deployments, name, workload.name):
             if of != name:
-                found[f"{of}/{other}", own] = workload.serves
+                found[f"{of}/{other}", own] = policy.serves(workload)
     return found
 
 
@@ -118,6 +122,26 @@ def _compared(
     for kind, ports in parts.items():
         if ports:
             yield kind, tuple(difference.serve(each) for each in ports)
+
+
+def _functions(before: Deployment | None, after: Deployment) -> Iterator[str]:
+    """Yield for each function that POSTs start whether those of the LAN do."""
+    old = {e.name: published.of_function(e) for e in before.workloads} if before else {}
+    for each in after.workloads:
+        if each.run is None or not each.run.http:
+            continue
+        if opened := published.of_function(each):
+            where = "a device of its site" if each.publish == "site" else "its device"
+            at = few(map(difference.host_port, opened))
+            who = f"whoever reaches port {at} of {where}"
+            yield f"{each.name} is open to the LAN: {who} can start it"
+            continue
+        was = old.get(each.name, ())
+        host = was[0].host if was else each.run.http
+        host = host if host >= published.FUNCTIONS_FROM else published.FUNCTION_USUAL
+        state = "is no longer open" if was else "is closed"
+        line = f'ports = ["{host}:{each.run.http}"] to [workload.{each.name}]'
+        yield f"{each.name} {state} to the LAN: to open it, add {line}"
 
 
 def _said(deployments: Fleet) -> set[tuple[str, str]]:

@@ -86,6 +86,12 @@ def port(found: Port) -> str:
     return f"{address}{found.host}:{found.container}{protocol}"
 
 
+def host_port(found: Port) -> str:
+    """Return the device's side of a published port: ``8095``, ``127.0.0.1:8095``."""
+    address = f"[{found.address}]" if ":" in found.address else found.address
+    return f"{address}:{found.host}" if address else str(found.host)
+
+
 def serve(found: Serve) -> str:
     """Return a port that is served as a manifest has it."""
     return f"{found.port}{'' if found.protocol == 'tcp' else '/udp'}"

@@ -1,6 +1,6 @@
 """Services of the fleet: where each answers, how it does, and who may call it."""
 
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 
 from msgspec import Struct
 
@@ -9,6 +9,7 @@ from edge.ctl.deploy import difference
 from edge.ctl.output import tables
 from edge.documents import Deployment
 from edge.legible import FEW, few, nearest
+from edge.placement import ports
 from edge.services import policy
 from edge.services.policy import Service
 
@@ -33,6 +34,8 @@ class ServiceRow(Struct, frozen=True, kw_only=True):
     """Devices with a healthy replica."""
     callers: tuple[str, ...]
     """``shop/*`` and each workload of other deployments that may call it."""
+    lan: tuple[str, ...] = ()
+    """Of a function, the ports of devices on which anybody starts it."""
 
 
 def rows(deployments: Fleet, replicas: Iterable[ReplicaRow]) -> tuple[ServiceRow, ...]:
@@ -41,9 +44,23 @@ def rows(deployments: Fleet, replicas: Iterable[ReplicaRow]) -> tuple[ServiceRow
     for row in replicas:
         copies.setdefault(f"{row.deployment}/{row.workload}", []).append(row)
     callers = _callers(deployments)
+    services = {each.name: each for each in policy.services(deployments)}
+    lan: dict[str, tuple[str, ...]] = {}
+    for of, deployment in deployments.items():
+        for each in filter(ports.of_function, deployment.workloads):
+            name = f"{of}/{each.name}"
+            lan[name] = tuple(map(difference.host_port, ports.of_function(each)))
+            # One that was signed with a port of its device has no address, and is open.
+            nameless = Service(deployment=of, workload=each.name, address="", serves=())
+            services.setdefault(name, nameless)
     return tuple(
-        _row(each, copies.get(each.name, ()), callers.get(each.name, ()))
-        for each in policy.services(deployments)
+        _row(
+            each,
+            copies.get(each.name, ()),
+            callers.get(each.name, ()),
+            lan.get(each.name, ()),
+        )
+        for each in sorted(services.values(), key=lambda e: (e.deployment, e.workload))
     )
 
 
@@ -61,7 +78,10 @@ def _callers(deployments: Fleet) -> dict[str, set[str]]:
 
 
 def _row(
-    service: Service, copies: Collection[ReplicaRow], callers: Iterable[str]
+    service: Service,
+    copies: Collection[ReplicaRow],
+    callers: Iterable[str],
+    lan: tuple[str, ...],
 ) -> ServiceRow:
     healthy = [row for row in copies if row.healthy]
     return ServiceRow(
@@ -71,7 +91,8 @@ def _row(
         healthy=len({row.slot for row in healthy}),
         replicas=len({row.slot for row in copies}),
         nodes=tuple(sorted({row.node for row in healthy})),
-        callers=(service.deployment + ALL, *sorted(callers)),
+        callers=(service.deployment + ALL, *sorted(callers)) if service.serves else (),
+        lan=lan,
     )
 
 
@@ -104,12 +125,19 @@ def table(found: Iterable[ServiceRow], *, is_wide: bool = False) -> str:
             row.address,
             ", ".join(row.ports),
             f"{row.healthy}/{row.replicas}",
-            few(map(_spoken, row.callers), len(row.callers) if is_wide else FEW),
+            "; ".join(_who(row, len(row.callers) if is_wide else FEW)),
             *((", ".join(row.nodes),) if is_wide else ()),
         )
         for row in found
     )
     return tables.table((*titles, *(("NODES",) if is_wide else ())), lines)
+
+
+def _who(row: ServiceRow, most: int) -> Iterator[str]:
+    if row.callers:
+        yield few(map(_spoken, row.callers), most)
+    if row.lan:
+        yield f"the LAN on {few(row.lan)}"
 
 
 def _spoken(caller: str) -> str:

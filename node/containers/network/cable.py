@@ -15,6 +15,7 @@ from edge.errors import ConfigError
 from edge.install import hook
 from edge.model import Port
 from edge.names import DeploymentName, Slot, WorkloadName
+from edge.placement.ports import of_containers
 from node.containers.replica import Replica
 
 ADDRESS_LABEL = hook.ADDRESS
@@ -86,7 +87,7 @@ class Places(Struct):
             deployment=replica.deployment,
             workload=WorkloadName(replica.workload.name),
             host_name=host_name,
-            ports=replica.workload.ports,
+            ports=of_containers(replica.workload),
         )
         return plug
 

@@ -8,6 +8,7 @@ from msgspec import Struct
 
 from edge.model import Port
 from edge.names import replica_of
+from edge.placement.ports import of_containers
 from node.containers.network import cable
 from node.containers.network.cable import ADDRESS_LABEL, NAME_LABEL, PORTS_LABEL, Plug
 from node.containers.replica import Replica
@@ -47,7 +48,7 @@ def render(replica: Replica, joint: Joint | None) -> dict[str, Any]:
     if workload.network != "bridge":
         return network
     if joint is None:
-        network["portmappings"] = [_port(port) for port in workload.ports]
+        network["portmappings"] = [_port(port) for port in of_containers(workload)]
         if workload.hosts:
             known = sorted(workload.hosts.items())
             network["hostadd"] = [f"{name}:{address}" for name, address in known]
@@ -55,7 +56,7 @@ def render(replica: Replica, joint: Joint | None) -> dict[str, Any]:
     named, address = _named(joint, FILES), joint.plug.address
     named["labels"] |= {
         ADDRESS_LABEL: address,
-        PORTS_LABEL: cable.spelled(workload.ports),
+        PORTS_LABEL: cable.spelled(of_containers(workload)),
     }
     return (
         network

@@ -3,7 +3,7 @@
 from hypothesis import given
 
 from edge.services import policy
-from tests.support.services import FLEETS, SQL, fleet
+from tests.support.services import FLEETS, POSTED, POSTED_BEFORE, SQL, fleet
 
 
 def names(deployments, deployment, workload):
@@ -112,3 +112,16 @@ def test_a_workload_has_further_names_in_its_own_deployment():
     found = names(both, "shop", "web")
     assert (found["sql"], found["web"]) == ("shop/db", "shop/web")
     assert "sql" not in names(both, "reports", "daily")
+
+
+def test_a_function_is_called_as_what_serves():
+    """But not by itself, nor where it was signed with a port of its device."""
+    hook = {"run": POSTED, "network": "none", "accepts": ("till/till",)}
+    made = fleet(
+        shop={"hook": hook, "old": {"run": POSTED_BEFORE}},
+        till={"till": {"calls": ("shop/hook",)}, "other": {}},
+    )
+    (service,) = policy.services(made)
+    assert (service.name, [e.port for e in service.serves]) == ("shop/hook", [8095])
+    assert policy.callers(made, "shop", "hook") == (("shop", "old"), ("till", "till"))
+    assert not policy.reached(fleet(shop={"hook": {"run": POSTED}}), "shop", "hook")

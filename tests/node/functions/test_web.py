@@ -92,3 +92,10 @@ def test_so_many_callers_wait_and_no_more(monkeypatch):
     over.set()
     waiting.join()
     door.close()
+
+
+def test_a_door_with_a_mark_hears_nobody_without_it():
+    """Only the firewall's rules give it, so none is heard while they are gone."""
+    door = Door(0, lambda *_: Returned(200), address="127.0.0.1", mark=7)
+    with closing(door), pytest.raises(TimeoutError):
+        socket.create_connection(("127.0.0.1", door.port), 0.2)

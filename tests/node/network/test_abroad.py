@@ -73,3 +73,16 @@ def test_a_copy_that_leaves_is_only_let_finish():
         said = {"=shop/db.1": abroad.said(new, ["240.0.0.3"])}
         (found,) = abroad.remotes(GIVEN, view(said), lambda _slot: OTHER)
         assert (found.address, found.others) == (wanted, ("240.1.2.3",))
+
+
+@pytest.mark.parametrize(
+    ("containers", "address"), [(b"", ""), (abroad.said("240.0.0.9"), "240.1.2.9")]
+)
+def test_a_function_is_asked_at_its_device(containers, address):
+    """With a run under way or without, while that has its slot."""
+    said = view({"=shop/hook.1": abroad.said_of_function(4711) + containers})
+    (found,) = abroad.remotes(GIVEN, said, lambda _slot: OTHER)
+    assert (found.function, found.address) == ("240.1.2.1 . 4711", address)
+    (found,) = abroad.remotes(GIVEN, said, lambda _slot: ONE)
+    assert (found.function, found.address) == ("", "")
+    assert "240.1.2.1" in found.others

@@ -11,7 +11,7 @@ from edge.services.policy import Name, Service
 from node.containers.network.cable import Plug
 from node.network import table
 from node.network.abroad import Remote
-from node.network.table import Wires
+from node.network.table import Ear, Wires
 
 ELEMENTS = st.dictionaries(st.sampled_from("abc"), st.sampled_from(["", "1 . 2"]))
 TABLES = st.fixed_dictionaries({"ports": ELEMENTS, "itself": ELEMENTS})
@@ -190,3 +190,33 @@ def test_callers_share_out_all_replicas():
         )
         assert len(called) == count
         assert max(called.values()) - min(called.values()) <= table.PLACES
+
+
+def test_a_function_is_led_to_where_a_device_listens():
+    """Here before elsewhere, and never into the container of a run."""
+    own = ("shop", "hook")
+    service = Service(
+        deployment="shop",
+        workload="hook",
+        address="241.0.0.1",
+        serves=(Serve(port=80),),
+    )
+    name = Name(name="hook", address=service.address, service=service)
+    running = plug(2, "hook")
+    far = Remote(deployment="shop", workload="hook", function="240.0.7.1 . 4712")
+    ears = [Ear(slot="shop/hook.1", own=own, port=4711)]
+
+    def led(**more):
+        wires = Wires(
+            plugs=[running],
+            healthy=[running.name],
+            reached={("shop", "web"): [name]},
+            http={own: 80},
+            **more,
+        )
+        return set(table.wanted(wires)["replicas"].values())
+
+    assert led() == set()
+    assert led(ears=ears) == {"127.0.0.1 . 4711"}
+    assert led(number=5, remotes=[far]) == {far.function}
+    assert led(number=5, remotes=[far], ears=ears) == {"240.0.5.1 . 4711"}

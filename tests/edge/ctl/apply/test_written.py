@@ -11,6 +11,7 @@ from edge.rollout.shapes import Limit, Rollout, Wave
 from edge.rollout.strategies import STRATEGIES
 from tests.edge.test_manifest import FIELDS, HOSTS, subset, text_of
 from tests.support import builders
+from tests.support.services import POSTED, POSTED_BEFORE
 
 
 def resolved(text, files=None):
@@ -72,3 +73,12 @@ def test_what_shares_a_device_still_does():
     """It stands at the top of the file."""
     made = written.manifest(builders.deployment("shop", together=True))
     assert manifest.parse(made.text).together
+
+
+@pytest.mark.parametrize(("run", "hosts"), [(POSTED, []), (POSTED_BEFORE, [8095])])
+def test_a_function_stays_as_open_as_it_is(run, hosts):
+    """One that was signed with a port of its device gets `ports` for it."""
+    workload = builders.workload("hook", run=run)
+    made = written.manifest(builders.deployment("shop", workloads=(workload,)))
+    (again,) = resolved(made.text)
+    assert (again.run, [each.host for each in again.ports]) == (POSTED, hosts)

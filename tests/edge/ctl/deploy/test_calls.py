@@ -6,9 +6,9 @@ import pytest
 from edge.ctl.deploy import calls, plan_text
 from edge.ctl.deploy import plan as plans
 from edge.errors import EdgeError
-from edge.model import Serve
+from edge.model import Port, Serve
 from edge.placement import Placement
-from tests.support.services import SQL, fleet
+from tests.support.services import POSTED, POSTED_BEFORE, SQL, fleet
 
 CLOSED = fleet(shop={"db": {"serves": SQL}, "web": {}}, reports={"daily": {}})
 DB = {"serves": SQL, "accepts": ("reports/daily",)}
@@ -131,3 +131,19 @@ def test_who_calls_a_deployment_is_told_before_it_ends():
     )
     assert calls.ending(OPEN, "reports") == ()
     assert calls.ending(CLOSED, "shop") == ()
+
+
+def test_it_is_said_whether_the_lan_starts_a_function():
+    """Above all where it did so far."""
+    old = fleet(shop={"hook": {"run": POSTED_BEFORE}})
+    closed = fleet(shop={"hook": {"run": POSTED}, "web": {}})
+    ports = (Port(host=8096, container=8095),)
+    opened = fleet(shop={"hook": {"run": POSTED, "ports": ports}})
+    advice = 'to the LAN: to open it, add ports = ["8095:8095"] to [workload.hook]'
+    assert said({}, closed, "shop") == [
+        "opens: all of shop may call hook on 8095",
+        f"note: hook is closed {advice}",
+    ]
+    assert said(old, closed, "shop")[-1] == f"note: hook is no longer open {advice}"
+    assert "whoever reaches port 8096 of its device" in said(old, opened, "shop")[-1]
+    assert "whoever reaches port 8095 of its device" in said(closed, old, "shop")[-1]

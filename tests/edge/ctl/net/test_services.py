@@ -2,7 +2,8 @@
 
 from edge.api.nodes import ReplicaRow
 from edge.ctl.net import services
-from tests.support.services import SQL, fleet
+from edge.model import Port
+from tests.support.services import POSTED, POSTED_BEFORE, SQL, fleet
 
 BOTH = fleet(
     shop={"db": {"serves": SQL, "accepts": ("reports/daily",)}, "web": {}},
@@ -62,3 +63,13 @@ def test_a_name_without_a_service_is_answered_with_what_to_do():
     """It may be a slip, or a workload that serves nothing."""
     assert services.missing(BOTH, "shop/bd").endswith("did you mean shop/db?")
     assert "has `serves = [ … ]`" in services.missing(BOTH, "reports")
+
+
+def test_a_function_is_told_with_its_ports_of_the_lan():
+    """Whoever reaches them is a caller, too."""
+    hook = {"run": POSTED, "ports": (Port(host=8096, container=8095),)}
+    (found,) = services.rows(fleet(shop={"hook": hook}), ())
+    assert (found.ports, found.lan) == (("8095",), ("8096",))
+    assert "all of shop; the LAN on 8096" in services.table([found])
+    (found,) = services.rows(fleet(shop={"hook": {"run": POSTED_BEFORE}}), ())
+    assert (found.callers, found.lan) == ((), ("8095",))

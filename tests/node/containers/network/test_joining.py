@@ -2,9 +2,11 @@
 
 from edge.model import Port
 from node.containers import container_spec
+from node.containers.network import cable, joining
 from node.containers.network.cable import Places
 from node.containers.network.joining import Joint
 from tests.support.replicas import HOST, a_replica, a_workload
+from tests.support.services import POSTED
 
 
 def test_a_cable_does_not_make_a_container_another_one():
@@ -21,3 +23,14 @@ def test_a_cable_does_not_make_a_container_another_one():
     assert spec["annotations"] == {"tutti.address": plug.address}
     targets = [each["Destination"] for each in spec["mounts"]]
     assert targets == ["/etc/hosts", "/etc/resolv.conf"]
+
+
+def test_the_port_of_a_function_leads_into_none_of_its_containers():
+    """Its device listens there, also while a run is under way."""
+    ports = (Port(host=8096, container=8095), Port(host=9000, container=9000))
+    replica = a_replica(workload=a_workload(run=POSTED, ports=ports))
+    plug = Places().allot(replica, "web", "web-1")
+    assert plug.ports == ports[1:]
+    assert len(joining.render(replica, None)["portmappings"]) == 1
+    labels = joining.render(replica, Joint(plug=plug, folder="/var/x"))["labels"]
+    assert cable.read(labels[cable.PORTS_LABEL]) == ports[1:]
