@@ -40,6 +40,8 @@ LOST_FOR = 15.0
 """Seconds without the broker, by one way, until another one is tried."""
 DIRECT_AGAIN = 3600.0
 """Seconds until a device that is passed on tries whether it needs that still."""
+LEAVE_WITHIN = 2.0
+"""Seconds that a stop waits for the broker; the last will says the same later."""
 EVENTS_AT_ONCE = 100
 """Events sent after a reconnect before the next report has its turn."""
 NOTICE_WITHIN = 10.0
@@ -291,7 +293,9 @@ class Link(Struct, kw_only=True):
 
     async def leave(self) -> None:
         """Say goodbye, so that dashboards need not wait for the last will."""
-        await self._publish(self._status, _state("offline"), retain=True)
+        with suppress(TimeoutError):
+            async with asyncio.timeout(LEAVE_WITHIN):
+                await self._publish(self._status, _state("offline"), retain=True)
 
     def _take(self, event: Connected | Disconnected | Message) -> None:
         match event:

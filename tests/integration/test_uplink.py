@@ -2,6 +2,8 @@
 
 import asyncio
 import json
+import os
+import signal
 import time
 
 import pytest
@@ -137,3 +139,15 @@ async def test_work_that_is_only_announced_wakes_podman(tmp_path):
         while not woken.is_set():  # until the device has subscribed
             await hub.publish(topics.soon(FLEET), b"{}", qos=0)
             await asyncio.sleep(0.05)
+
+
+async def test_a_device_that_stops_does_not_wait_for_a_silent_broker(tmp_path):
+    """Or a restart just after the line was cut would take half a minute."""
+    site = lasting(tmp_path)
+    async with running(site.mosquitto()) as mosquitto, linked(site) as link:
+        os.kill(mosquitto.pid, signal.SIGSTOP)
+        try:
+            # A broker has 15 s for each answer before it is given up.
+            await asyncio.wait_for(link.leave(), 14)
+        finally:
+            os.kill(mosquitto.pid, signal.SIGCONT)
