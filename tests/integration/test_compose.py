@@ -1,14 +1,19 @@
-"""Compose files as people have them, on a lab; images stand in for the real ones."""
+"""Compose files as people have them, on a lab; images stand in for the real ones.
+
+One lab for the module; the tests tell one story, in order.
+"""
 
 import re
 import shutil
+import subprocess
+from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
-from tests.support import labs
-from tests.support.labs import Lab
-from tests.support.podman_box import Builder
+from edge.lab.registry import images
+from tests.support import hardware
+from tests.support.labs import Lab, wait
 
 FILES = Path(__file__).parent / "compose"
 HOME = Path(__file__).parents[2] / "docs/examples/home"
@@ -21,30 +26,65 @@ IMAGES = {
     "docker.io/grafana/grafana-oss:latest": 3000,
     "docker.io/pihole/pihole:2025.03.0": 80,
     "docker.io/library/alpine:3.20": 80,
+    "camera:7": 5000,
 }
-"""What the files name, and the port at which each answers."""
+"""What the files name, and the port at which each answers with that number."""
+CONTENT = {
+    "bin/influx": "#!/bin/sh\nexec wget -qO- http://127.0.0.1:8086\n",
+    "bin/curl": '#!/bin/sh\nexec wget -qO- "$2"\n',
+    "etc/passwd": "root:x:0:0:root:/:/bin/sh\n",
+    "etc/group": "root:x:0:\nvideo:x:44:\n",
+}
+"""What each image has beside busybox."""
 VALUES = {
     ".env": "STORE_PASSWORD=correct-horse\n",
     "admin.txt": "battery-staple",
 }
-"""What lies beside them."""
+"""What lies beside the files, and in no repository."""
+STICK = "/dev/serial/by-id/usb-stick-0001"
+CAMERA = ("/dev/video0", "/dev/dri/renderD128")
+CHARTS = ("mine/charts.yaml", "--on", "n1", "--without", "reader")
 
 
 @pytest.fixture(scope="module")
-def lab(tmp_path_factory):
-    """Two devices, and a folder with the files of the three projects."""
+def lab(tmp_path_factory) -> Iterator[Lab]:
+    """Two devices, and a folder with the files of the projects."""
     folder = tmp_path_factory.mktemp("compose")
-    with labs.lab(folder, "--nodes", "2") as lab:
-        builder = Builder(folder, lab.machine("n1") / "etc/bin/podman")
-        for name, port in IMAGES.items():
-            command = f'CMD ["httpd", "-f", "-p", "{port}", "-h", "/www"]'
-            changes = (command, f"EXPOSE {port}", "STOPSIGNAL 9")
-            made = builder.make_image(f"localhost/stand-in:{port}", *changes)
-            builder.podman("push", "-q", made, f"{lab.registry}/{name}")
+    with hardware.lab(folder, "--nodes", "2") as lab:
+        push_images(lab)
+        lab.edgectl("node", "approve", "n1", "n2")  # who get a mirror
+        lab.edgectl("registry", "mirror", "registry.example:5000", lab.registry)
         shutil.copytree(FILES, folder / "mine")
         for name, text in VALUES.items():
             (folder / "mine" / name).write_text(text)
         yield lab
+
+
+def push_images(lab: Lab) -> None:
+    """Put a small web server into the lab's registry, under each name."""
+    root = lab.folder / "root"
+    for name in ("bin", "etc", "tmp", "www"):
+        (root / name).mkdir(parents=True)
+    shutil.copy("/usr/bin/busybox", root / "bin")
+    subprocess.run(
+        ["chroot", root, "/bin/busybox", "--install", "-s", "/bin"], check=True
+    )
+    for name, text in CONTENT.items():
+        (root / name).write_text(text)
+        (root / name).chmod(0o755)
+    for port in IMAGES.values():
+        (root / f"www/{port}").mkdir(exist_ok=True)
+        (root / f"www/{port}/index.html").write_text(str(port))
+    layers = (images.layer(root, lab.folder / "layer"),)
+    for name, port in IMAGES.items():
+        command = ("httpd", "-f", "-p", str(port), "-h", f"/www/{port}")
+        settings = images.Settings(command=command, port=port, stop_signal="SIGKILL")
+        images.push(lab.layout, layers, name, settings)
+
+
+def deploy(lab: Lab, *words: str, code: int = 0) -> str:
+    """Deploy a file; return what is said of it."""
+    return lab.edgectl("deploy", *words, "--yes", code=code).stderr
 
 
 def inside(lab: Lab, replica: str, command: str) -> str:
@@ -52,56 +92,60 @@ def inside(lab: Lab, replica: str, command: str) -> str:
     return lab.edgectl("exec", replica, "--", "sh", "-c", command).stdout.strip()
 
 
-def test_a_home_runs_on_the_device_that_somebody_chose(lab):
-    """What has no hardware there is named before anything is signed."""
-    words = ("deploy", str(HOME / "compose.yaml"), "--on", "n2", "--yes")
-    refused = lab.edgectl(*words, code=6).stderr
+def reads(lab: Lab, replica: str, device: str) -> bool:
+    """Return whether a container can read from a device."""
+    return inside(lab, replica, f"test -c {device} && head -c 3 {device}") == "\0" * 3
+
+
+def places(lab: Lab, name: str) -> dict[str, str]:
+    """Return where each service of a project works."""
+    rows = lab.rows("ps", name)
+    return {row["workload"]: row["node"] for row in rows if row["healthy"]}
+
+
+def test_what_has_no_hardware_is_named_before_anything_is_signed(lab):
+    """Then it is plugged in."""
+    refused = deploy(lab, str(HOME / "compose.yaml"), "--on", "n2", code=6)
     assert "radio would run nowhere" in refused
-    told = lab.edgectl(*words, "--without", "radio").stderr
-    (fill,) = re.findall(r"fill it with: edgectl (.*)", told)
-    lab.edgectl(*fill.split())
-    config = "cat /config/configuration.yaml"
-    assert inside(lab, "home/home", config) == "default_config:"
-    assert {row["node"] for row in lab.rows("ps", "home")} == {"n2"}
-    conf = "cat /mosquitto/config/mosquitto.conf"
-    assert "listener 1883" in inside(lab, "home/messages", conf)
+    assert f"has no {STICK}" in refused
+    for name in (*CAMERA, "/dev/ttyACM7"):
+        hardware.plug(lab, name)
+    hardware.seen(lab, STICK).parent.mkdir(parents=True)
+    hardware.seen(lab, STICK).symlink_to("../../ttyACM7")  # as udev has it
 
 
-def test_services_call_each_other_by_every_name(lab):
-    """At the port that the image names, where the file names none."""
-    assert inside(lab, "home/flows", "wget -qO- http://mqtt_broker:1883") == "hello"
-    lab.edgectl("deploy", "mine/charts.yaml", "--on", "n1", "--yes")
-    assert inside(lab, "charts/charts", "wget -qO- http://store:8086") == "hello"
+def test_charts_run_without_the_service_that_wants_docker(lab):
+    """The refusal says what to write, and no more is needed."""
+    refused = deploy(lab, "mine/charts.yaml", "--on", "n1", code=1)
+    assert "charts.yaml:39: services.reader.volumes[1]" in refused
+    assert "cannot give it Docker: there is none on a device" in refused
+    assert "leave it out with --without reader" in refused
+    deploy(lab, *CHARTS)
+    assert places(lab, "charts") == {"store": "n1", "charts": "n1"}
+    source = "cat /etc/grafana/provisioning/datasources/store.yaml"
+    assert "http://store:8086" in inside(lab, "charts/charts", source)
+    assert inside(lab, "charts/charts", "wget -qO- http://store:8086") == "8086"
+    assert wait(lambda: lab.fetch("n1", port=3000), "the charts") == "3000"
+    assert lab.run("n1", "curl -sS http://127.0.0.1:8086") == "8086"
+    assert not lab.fetch("n1", port=8086)
 
 
 def test_passwords_are_where_programs_look_for_them_and_nowhere_else(lab):
-    """A health check has them too; another value in `.env` comes with a deploy."""
+    """Another value in `.env` comes with a deploy."""
     variable = "echo $(tr '\\0' '\\n' < /proc/1/environ | grep PASSWORD=)"
     known = "DOCKER_INFLUXDB_INIT_PASSWORD="
     assert inside(lab, "charts/store", variable) == f"{known}correct-horse"
     assert inside(lab, "charts/charts", "cat /run/secrets/admin") == "battery-staple"
     signed = lab.edgectl("show", "charts").stdout
-    assert (
-        "correct-horse" not in signed + lab.edgectl("plan", "mine/charts.yaml").stdout
-    )
+    assert "correct-horse" not in signed + lab.edgectl("plan", *CHARTS).stdout
     (lab.folder / "mine/.env").write_text("STORE_PASSWORD=another-one\n")
-    lab.edgectl("deploy", "mine/charts.yaml", "--on", "n1", "--yes")
+    deploy(lab, *CHARTS)
 
     def is_new() -> bool:
         words = ("exec", "charts/store", "--", "sh", "-c", variable)
         return "another-one" in lab.edgectl(*words, code=None).stdout
 
-    labs.wait(is_new, "the new password is there")
-
-
-def test_a_job_runs_with_its_profile(lab):
-    """Once, and its file is on the device."""
-    lab.edgectl(
-        "deploy", "mine/names.yaml", "--on", "n1", "--yes", "--profile", "manual"
-    )
-    volumes = lab.machine("n1").rglob("tutti-shop_out/_data/names")
-    labs.wait(lambda: list(volumes), "the backup is written")
-    assert inside(lab, "shop/names", "cat /proc/sys/net/ipv4/ip_forward") == "1"
+    wait(is_new, "the new password is there")
 
 
 def test_data_is_where_somebody_agreed_to_have_it(lab):
@@ -117,3 +161,80 @@ def test_data_is_where_somebody_agreed_to_have_it(lab):
     file.write_text(text.replace("image:", "init: true, image:"))
     lab.edgectl("deploy", str(file))
     assert {row["node"] for row in lab.rows("ps", "notes")} == {node}
+
+
+def test_a_health_check_has_passwords_and_the_kernel_its_settings(lab):
+    """The deploy waits for the check."""
+    deploy(lab, "mine/router.yaml", "--on", "n2")
+    assert inside(lab, "router", "cat /proc/sys/net/ipv4/ip_forward") == "1"
+
+
+def wait_for_the_stick(lab: Lab, *words: str) -> None:
+    """Wait until the fleet knows what was plugged in, and so a file has its place."""
+
+    def is_known() -> bool:
+        said = lab.edgectl("plan", *words, code=None)
+        return "has no" not in said.stdout + said.stderr
+
+    wait(is_known, "the hardware to be known", every=1)
+
+
+def test_a_home_runs_on_the_device_that_somebody_chose(lab):
+    """The manual's example; its folder is filled with the command that is printed."""
+    words = (str(HOME / "compose.yaml"), "--on", "n2")
+    wait_for_the_stick(lab, *words)
+    (fill,) = re.findall(r"fill it with: edgectl (.*)", deploy(lab, *words))
+    lab.edgectl(*fill.split())
+    config = "cat /config/configuration.yaml"
+    assert inside(lab, "home/home", config) == "default_config:"
+    services = ("messages", "radio", "home", "flows")
+    assert places(lab, "home") == dict.fromkeys(services, "n2")
+    conf = "cat /mosquitto/config/mosquitto.conf"
+    assert "listener 1883" in inside(lab, "home/messages", conf)
+    assert reads(lab, "home/radio", "/dev/ttyACM0")
+
+
+def test_a_house_runs_with_its_radio_and_a_folder_of_the_device(lab):
+    """Each service answers at its port, one of them on the device's own network."""
+    hardware.seen(lab, "/run/udev/stick").write_text("known")
+    wait_for_the_stick(lab, "mine/house.yaml", "--on", "n1")
+    said = deploy(lab, "mine/house.yaml", "--on", "n1")
+    assert "home: it is tried without privileges" in said
+    for port in (1883, 8080, 8123, 1880):
+        assert wait(lambda p=port: lab.fetch("n1", port=p), str(port)) == str(port)
+    assert reads(lab, "house/radio", "/dev/ttyACM0")
+    assert inside(lab, "house/radio", "cat /run/udev/stick") == "known"
+
+
+def test_a_camera_runs_and_a_job_with_its_profile(lab):
+    """What the camera records and what the job saves is on the device."""
+    said = deploy(lab, "mine/camera.yaml", "--on", "n2", "--profile", "manual")
+    assert "nothing is built here" in said
+    assert places(lab, "shop") == dict.fromkeys(("camera", "names", "backup"), "n2")
+    assert all(reads(lab, "shop/camera", each) for each in CAMERA)
+    inside(lab, "shop/camera", "hostname > /media/first")
+    assert hardware.seen(lab, "/srv/recordings/first").read_text() == "camera\n"
+    assert "192.0.2.10" in inside(lab, "shop/names", "grep till.shop /etc/hosts")
+    for port in (5000, 80):
+        assert wait(lambda p=port: lab.fetch("n2", port=p), str(port)) == str(port)
+    (saved,) = lab.machine("n2").rglob("tutti-shop_out/_data/names.tgz")
+    assert saved.stat().st_size
+
+
+def test_a_home_goes_on_without_hub_and_broker(lab):
+    """Its radio comes back from a crash, and services call each other by every name.
+
+    At the port that the image names, where the file names none.
+    """
+
+    def on(service: str, command: str) -> str:
+        found = f"$(podman ps -q --filter name=home_{service})"
+        return lab.run("n2", f"podman exec {found} {command} || true")
+
+    lab.cut_hub_and_broker()
+    lab.run("n2", "podman kill $(podman ps -q --filter name=home_radio)")
+    ask = "timeout 5 wget -qO- http://radio:8080"
+    wait(lambda: on("home", ask) == "8080", "the radio")
+    assert on("radio", "head -c 3 /dev/ttyACM0") == "\0" * 3
+    assert on("flows", "wget -qO- http://mqtt_broker:1883") == "1883"
+    assert wait(lambda: lab.fetch("n2", port=8123), "Home Assistant") == "8123"

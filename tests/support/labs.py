@@ -13,10 +13,12 @@ import urllib.error
 import urllib.request
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
+from edge.lab.layout import LabLayout
+from edge.lab.state import load
 from tests.support import programs
 
 ROOT = Path(__file__).parents[2]
@@ -31,6 +33,8 @@ class Lab:
     name: str
     prefix: str
     folder: Path
+    mounts: Path | None = None
+    """A mount namespace in which all of it runs: see `tests.support.hardware`."""
 
     @property
     def registry(self) -> str:
@@ -49,6 +53,13 @@ class Lab:
         """The folder with every disk of the lab."""
         return self.folder / "labs" / self.name
 
+    @property
+    def layout(self) -> LabLayout:
+        """The lab as its own modules know it, for what no command does."""
+        found = load(self.name, self.state.parent)
+        assert found is not None
+        return found
+
     def machine(self, name: str) -> Path:
         """A machine's disk."""
         return self.state / "machines" / name
@@ -66,6 +77,7 @@ class Lab:
             environment=self.environment,
             folder=self.folder,
             given=(given or "").encode(),
+            mounts=self.mounts,
         )
         shown = f"edgectl {' '.join(words)}: {done.returncode}\n{done.stderr}"
         assert code in {None, done.returncode}, shown + done.stdout + self.logs()
@@ -75,6 +87,11 @@ class Lab:
         """Run ``edgectl lab VERB … --name this``."""
         verb, *rest = words
         return self.edgectl("lab", verb, "--name", self.name, *rest).stdout
+
+    def cut_hub_and_broker(self) -> None:
+        """Leave the devices to themselves."""
+        for each in ("hub", "broker"):
+            self.lab("cut", each)
 
     def run(self, machine: str, command: str) -> str:
         """Run a shell command on a machine."""
@@ -139,11 +156,14 @@ def wait(
 
 
 @contextmanager
-def lab(folder: Path, *words: str, name: str = "") -> Iterator[Lab]:
+def lab(
+    folder: Path, *words: str, name: str = "", mounts: Path | None = None
+) -> Iterator[Lab]:
     """Bring up a lab in ``folder`` and remove it, whatever happens in between."""
     with subnet() as octet:
         made = Lab(name=name or f"t{octet}", prefix=f"10.{octet}.0", folder=folder)
         _remove_leftovers(made, octet)
+        made = replace(made, mounts=mounts)
         where = ("--name", made.name, "--subnet", f"10.{octet}.0.0/24")
         try:
             made.edgectl("lab", "up", *where, "--no-dashboard", *words)

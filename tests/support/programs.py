@@ -6,6 +6,7 @@ importing is most of what a short one does. That the programs start from nothing
 how long it takes, is held by other tests.
 """
 
+import ctypes
 import importlib
 import multiprocessing
 import os
@@ -26,6 +27,7 @@ STREAMS = (
     ("stdout", os.O_WRONLY, "w"),
     ("stderr", os.O_WRONLY, "w"),
 )
+CLONE_NEWNS = 0x20000  # linux/sched.h
 SERVER = multiprocessing.get_context("forkserver")
 SERVER.set_forkserver_preload([__name__, EDGECTL, HUB, *LATE])
 
@@ -38,15 +40,21 @@ def run(
     folder: Path,
     given: bytes = b"",
     within: float | None = None,
+    mounts: Path | None = None,
 ) -> subprocess.CompletedProcess[str]:
-    """Run a program in a folder; no terminal is there, so it can ask nobody."""
+    """Run a program in a folder; no terminal is there, so it can ask nobody.
+
+    ``mounts`` is a mount namespace to run it in.
+    """
     with TemporaryDirectory() as name:
         said = Path(name)
         (said / "stdin").write_bytes(given)
         for each in ("stdout", "stderr"):
             (said / each).touch()
         place = (str(folder), name, dict(environment))
-        running = SERVER.Process(target=_become, args=(program, words, *place))
+        running = SERVER.Process(
+            target=_become, args=(program, words, *place), kwargs={"mounts": mounts}
+        )
         running.start()
         running.join(within)
         code = running.exitcode
@@ -66,8 +74,14 @@ def _become(
     folder: str,
     streams: str,
     environment: Mapping[str, str],
+    *,
+    mounts: Path | None,
 ) -> None:
     os.setsid()
+    if mounts is not None:
+        with mounts.open("rb") as namespace:
+            failed = ctypes.CDLL(None).setns(namespace.fileno(), CLONE_NEWNS)
+        assert not failed, f"cannot enter {mounts}"
     os.chdir(folder)
     os.environ.clear()
     os.environ.update(environment)
