@@ -56,7 +56,7 @@ def run(
         found = calling.replicas(opened, job)
         here = [each for each in found if node in {"", each.node}]
         if found and not here:
-            raise not_found(f"cannot find {job} on {node}; see `edgectl ps {job}`")
+            raise not_found(f"cannot find {job} on {node}; see `edgectl ps`")
         row = targets.one(here, job)
         body = RunJob(slot=row.slot, has_message=payload is not None, again=former)
         with calling.call(opened, row.node, "run", body) as stream:
