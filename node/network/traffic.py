@@ -287,7 +287,9 @@ class Traffic:
         by_name = {each.name: each for each in plugs}
         known = (by_name[name] for name in running if name in by_name)
         newer = {each.slot: each for each in agent.replicas()}
-        elders = {each.slot: each for each in agent.older()}
+        # After the switch an elder is kept only to go back to.
+        kept = agent.staged.trials.book.elders
+        elders = {e.slot: e for e in agent.older() if not kept[e.slot].is_leaving}
         healthy = serving(here.containers, here.statuses, newer, elders)
         self._leaving &= {each.name for each in here.containers if each.is_running}
         return Wires(

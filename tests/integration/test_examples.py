@@ -1,18 +1,49 @@
-"""The examples of the manual, each as it stands, with other images of their names."""
+"""The examples of the manual, each as it stands, with other images of their names.
+
+One lab for the module; the tests tell one story, in order: all is deployed, hub and
+broker are cut, each example goes on, and the hub hears of it when it is back.
+"""
 
 import shutil
+import struct
+import time
 from collections.abc import Iterator
+from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 
 import pytest
 
+from edge.ctl.commands.lab_fleet import NODE_PROGRAM, LabFleet
+from edge.lab.substrate import Substrate
+from edge.runs import schedule
 from tests.integration.test_functions import fill
-from tests.support import labs
+from tests.support import labs, sites
 from tests.support.labs import Lab, wait
 
 EXAMPLES = Path(__file__).parents[2] / "docs/examples"
-BUSYBOX, MOSQUITTO = "library/busybox:1.37", "library/eclipse-mosquitto:2"
-APPLETS = ("sh", "httpd", "sleep", "date", "cp", "ls", "gzip", "zcat", "cat", "wget")
+NODES = ("n1", "n2")
+BUSYBOX = "docker.io/library/busybox:1.37"
+MOSQUITTO = "docker.io/library/eclipse-mosquitto:2"
+APPLETS = ("httpd", "sleep", "date", "cp", "ls", "zcat", "cat", "wget")
+SLOW_GZIP = """#!/bin/sh
+until [ -e /tmp/go ]; do sleep 0.2; done
+exec busybox gzip "$@"
+"""
+"""It takes as long as the test likes, so that a workflow has a middle."""
+OLD, NEW = "welcome", "welcome back"
+TWO, DAY = 2 * 3600, 24 * 3600
+
+
+@dataclass(frozen=True)
+class Outage:
+    """What was known when hub and broker were cut."""
+
+    began_at: float
+    notes: str
+    """The device that has them."""
+    press: str
+    """The device with the site's broker."""
 
 
 @pytest.fixture(scope="module")
@@ -21,30 +52,83 @@ def lab(tmp_path_factory) -> Iterator[Lab]:
     with labs.lab(tmp_path_factory.mktemp("examples"), "--nodes", "2") as made:
         box = tmp_path_factory.mktemp("busybox")
         (box / "bin").mkdir()
-        fill(box, "busybox")
-        (box / "tmp").mkdir(exist_ok=True)
+        fill(box, "busybox", "dash")
         for name in APPLETS:
             (box / "bin" / name).symlink_to(shutil.which("busybox"))
+        # The shell of busybox would take its own gzip.
+        (box / "bin/sh").symlink_to(shutil.which("dash"))
+        (box / "bin/gzip").write_text(SLOW_GZIP)
+        (box / "bin/gzip").chmod(0o755)
         made.lab("image", str(box), BUSYBOX, "--command=sh")
         broker = tmp_path_factory.mktemp("mosquitto")
-        fill(broker, "mosquitto", "mosquitto_pub")
+        fill(broker, "mosquitto")
         (broker / "broker.conf").rename(broker / "mosquitto-no-auth.conf")
         made.lab("image", str(broker), MOSQUITTO, "--command=/usr/sbin/mosquitto")
-        made.edgectl("node", "approve", "n1", "n2")  # who get a mirror's login
-        made.edgectl("registry", "mirror", "docker.io", made.registry)
+        made.edgectl("node", "approve", *NODES)  # who get the lab's mirror
         yield made
 
 
-def deploy(lab: Lab, name: str) -> None:
-    """Deploy an example, every word of it."""
-    lab.edgectl("deploy", "--timeout", "30s", str(EXAMPLES / f"{name}.toml"))
+@pytest.fixture(scope="module")
+def outage(lab: Lab) -> Outage:
+    """Cut while the shop has two sets, and the evening is in its second step."""
+    for name in ("broker", "backup", "evening", "by-name", "shop"):
+        lab.edgectl("deploy", "--timeout", "2m", str(EXAMPLES / f"{name}.toml"))
+    lab.edgectl("run", "evening/count", "--on", "n2")
+    assert "day" in lab.edgectl("run", "notes/backup").stdout
+    second = (EXAMPLES / "shop.toml").read_text().replace(OLD, NEW)
+    said = lab.edgectl("deploy", "--timeout", "2m", lab.manifest("shop", second)).stderr
+    assert "`edgectl rollout promote shop` switches to it" in said
+    assert "next 02:00" in lab.edgectl("ps", "notes").stdout
+    homes = {row["workload"]: row["node"] for row in lab.rows("ps")}
+    press = homes["broker"]
+    wait(lambda: "press/print" in log(lab, press, "press_broker"), "its listener")
+    wait(lambda: running(lab, "n2", "evening_pack"), "the second step")
+    lab.cut_hub_and_broker()
+    return Outage(time.time(), homes["backup"], press)
 
 
-def test_a_shop_is_tried_in_a_second_set(lab: Lab) -> None:
-    """And promoted."""
-    deploy(lab, "shop")
-    assert {row["state"] for row in lab.rows("ps", "shop")} == {"running"}
-    lab.edgectl("delete", "shop")
+@pytest.fixture(scope="module")
+def healed(lab: Lab, outage: Outage) -> None:
+    """Hub and broker are back."""
+    lab.lab("heal")
+    wait(lambda: lab.rows_or_none("ps"), "the hub to be back")
+
+
+def running(lab: Lab, node: str, name: str) -> list[str]:
+    """Return the containers of a workload, ``shop_web``, that run on a device."""
+    return lab.run(node, f"podman ps -q --filter name={name}").split()
+
+
+def log(lab: Lab, node: str, name: str, since: float = 1) -> str:
+    """Return what a workload wrote, as its device has it."""
+    found = f"$(podman ps -aq --filter name={name})"
+    return lab.run(node, f"podman logs --since {since:f} {found} 2>&1 || true")
+
+
+def done(lab: Lab, node: str, job: str) -> list[str]:
+    """Return the runs of a job, or a deployment, that a device noted as done."""
+    events = sites.written(lab, node)
+    runs = (each["run"] for each in events if each.get("outcome") == "done")
+    return [each for each in runs if each.startswith(job)]
+
+
+def write_zone(path: Path, ahead: int) -> None:
+    """Write a time zone that is always so many seconds ahead of UTC (tzfile(5))."""
+    path.parent.mkdir()
+    counts = struct.pack(">6l", 0, 0, 0, 0, 1, 4)
+    path.write_bytes(
+        b"TZif" + bytes(16) + counts + struct.pack(">l2x4s", ahead, b"LAB")
+    )
+
+
+def shop_says(lab: Lab) -> set[str]:
+    """Return what each container of the shop hears when it calls the shop by name."""
+    ask = "busybox timeout 20 wget -q -O - http://web:8080 || true"
+    return {
+        wait(partial(lab.run, node, f"podman exec {each} {ask}"), "an answer")
+        for node in NODES
+        for each in running(lab, node, "shop_web")
+    }
 
 
 def test_production_gets_what_worked_in_staging(lab: Lab, tmp_path: Path) -> None:
@@ -54,7 +138,7 @@ def test_production_gets_what_worked_in_staging(lab: Lab, tmp_path: Path) -> Non
     fill(tmp_path, "busybox")
     for name in ("sh", "httpd"):
         (tmp_path / "bin" / name).symlink_to(shutil.which("busybox"))
-    push = ("image", str(tmp_path), "library/busybox:stable", "--command=sh")
+    push = ("image", str(tmp_path), "docker.io/library/busybox:stable", "--command=sh")
     lab.lab(*push)
     assert "edgectl pin" in lab.edgectl("apply", "production", code=1).stderr
     assert "pinned" in lab.edgectl("deploy", "production/menu.toml", code=1).stderr
@@ -74,49 +158,96 @@ def test_production_gets_what_worked_in_staging(lab: Lab, tmp_path: Path) -> Non
         lab.edgectl("delete", name)
 
 
-def test_a_caller_is_greeted_by_name(lab: Lab) -> None:
-    """Its log has the answer."""
-    deploy(lab, "by-name")
-    wait(lambda: "hello from n" in lab.edgectl("logs", "caller").stdout, "it", every=2)
-    lab.edgectl("delete", "hello")
+def test_the_old_set_of_the_shop_serves_beside_the_new_one(
+    lab: Lab, outage: Outage
+) -> None:
+    """Nobody has promoted that yet."""
+    assert sum(len(running(lab, node, "shop_web")) for node in NODES) == 2 * 2
+    assert shop_says(lab) == {OLD}
 
 
-def test_notes_are_copied_at_night_and_when_somebody_asks(lab: Lab) -> None:
-    """Both on one device."""
-    deploy(lab, "backup")
-    assert "day" in lab.edgectl("run", "notes/backup").stdout
-    assert "next 02:00" in lab.edgectl("ps", "notes").stdout
-    lab.edgectl("delete", "notes")
+def test_the_day_is_packed_and_sent_without_hub_and_broker(
+    lab: Lab, outage: Outage
+) -> None:
+    """It was counted while they were there."""
+    first = done(lab, "n2", "evening/count")[0]
+    assert not done(lab, "n2", "evening/pack")
+    (pack,) = running(lab, "n2", "evening_pack")
+    pid = lab.run("n2", f"podman inspect -f '{{{{.State.Pid}}}}' {pack}")
+    Path(f"/proc/{pid}/root/tmp/go").touch()
+    wait(lambda: done(lab, "n2", "evening/send"), "the last step")
+    steps = [first.replace("count", each) for each in ("count", "pack", "send")]
+    assert done(lab, "n2", "evening/")[:3] == steps
 
 
-def test_the_day_is_counted_packed_and_sent(lab: Lab) -> None:
-    """With the hub gone in the middle of it."""
-    deploy(lab, "evening")
-    lab.edgectl("run", "evening/count", "--on", "n2")
-    lab.lab("kill", "hub")
-    lab.lab("boot", "hub")
-    wait(lambda: lab.rows_or_none("ps"), "the hub to be back")
-
-    def sent() -> bool:
-        found = lab.edgectl("logs", "evening/send@n2", code=None)
-        return "n2 sold 42" in found.stdout
-
-    wait(sent, "the last step")
-    lab.edgectl("delete", "evening")
+def test_a_message_prints_a_label_without_hub_and_broker(
+    lab: Lab, outage: Outage
+) -> None:
+    """Through the site's own broker, from the other device."""
+    (other,) = set(NODES) - {outage.press}
+    device = lab.address(outage.press)
+    lab.run(other, f"mosquitto_pub -h {device} -t press/7/done -m hello")
+    wait(lambda: any(done(lab, node, "press/print") for node in NODES), "the label")
 
 
-def test_a_message_prints_a_label(lab: Lab) -> None:
-    """Through the site's own broker, without the hub."""
-    deploy(lab, "broker")
-    lab.lab("kill", "hub")
-    send = "podman exec $(podman ps -q --filter name=press_broker) mosquitto_pub"
-    (home,) = (each for each in ("n1", "n2") if lab.containers(each, "press"))
-    lab.run(home, f"{send} -h 127.0.0.1 -t press/7/done -m hello")
-    lab.lab("boot", "hub")
-    wait(lambda: lab.rows_or_none("ps"), "the hub to be back")
+@pytest.mark.parametrize("node", NODES)
+def test_a_caller_is_greeted_by_name_without_hub_and_broker(
+    lab: Lab, outage: Outage, node: str
+) -> None:
+    """By the greeter of its own device."""
+    greeting, since = f"hello from {node}", outage.began_at
+    wait(lambda: greeting in log(lab, node, "hello_caller", since), "it", every=1)
 
-    def printed() -> bool:
-        found = lab.edgectl("logs", "press/print", code=None)
-        return "press/7/done: hello" in found.stdout
 
-    wait(printed, "the label")
+def test_notes_are_copied_at_two_without_hub_and_broker(
+    lab: Lab, outage: Outage, tmp_path: Path
+) -> None:
+    """Nobody asks: the daemon starts anew, with a database of zones that says so."""
+    now = int(time.time())
+    write_zone(tmp_path / "Europe/Berlin", (TWO - now) % DAY)
+    fleet = LabFleet(Substrate(lab.layout), print)
+    words, environment = fleet.program(outage.notes)
+    environment["PYTHONTZPATH"] = str(tmp_path)
+    fleet.substrate.end(outage.notes, NODE_PROGRAM, within=labs.PATIENCE)
+    fleet.substrate.start(outage.notes, NODE_PROGRAM, words, environment)
+    run = f"notes/backup@{schedule.written(now)}"
+    wait(lambda: done(lab, outage.notes, run), "the copy of that night")
+
+
+@pytest.mark.usefixtures("healed")
+def test_the_hub_is_told_afterwards(lab: Lab) -> None:
+    """Of each run, and what it wrote can be read."""
+    wrote = {
+        "evening/send@n2": "n2 sold 42",
+        "press/print": "press/7/done: hello",
+        "notes/backup": "day",
+        "hello/caller": "hello from n",
+    }
+    happened = {run for node in NODES for run in done(lab, node, "")}
+
+    def told() -> set[str]:
+        return {row["run"] for row in lab.rows("runs") if row["outcome"] == "done"}
+
+    wait(lambda: told() >= happened, f"the hub to know of {happened}")
+    for name, line in wrote.items():
+        wait(
+            lambda n=name, it=line: it in lab.edgectl("logs", n, code=None).stdout, line
+        )
+
+
+@pytest.mark.usefixtures("healed")
+def test_who_asks_the_wrong_device_for_a_copy_is_shown_the_right_one(lab: Lab) -> None:
+    """By the command that the refusal names."""
+    said = lab.edgectl("run", "notes/backup", "--on", "n3", code=3).stderr
+    advice = said.split("`")[1].split()[1:]
+    assert "backup" in {row["workload"] for row in lab.rows(*advice)}
+
+
+@pytest.mark.usefixtures("healed")
+def test_the_shop_switches_when_it_is_promoted(lab: Lab) -> None:
+    """And the new set goes on answering when hub and broker are cut again."""
+    assert shop_says(lab) == {OLD}
+    lab.edgectl("rollout", "promote", "shop", "--yes")
+    wait(lambda: shop_says(lab) == {NEW}, "the new set to answer")
+    lab.cut_hub_and_broker()
+    assert shop_says(lab) == {NEW}
