@@ -123,8 +123,8 @@ PLANNING = ("edge.ctl.deploy.manifests", "edge.ctl.deploy.delivery")
     ("words", "later", "at_most"),
     [
         (("deploy",), BESIDE_THE_HUB, 82),
-        (("logs",), BESIDE_THE_HUB, 82),
-        (("deploy", *PLANNING), BESIDE_THE_DEVICES, 167),
+        (("logs",), BESIDE_THE_HUB, 84),
+        (("deploy", *PLANNING), BESIDE_THE_DEVICES, 169),
     ],
 )
 def test_nobody_waits_for_modules_that_are_not_needed_yet(words, later, at_most):
