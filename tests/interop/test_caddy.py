@@ -45,13 +45,17 @@ def caddy(lab: Lab, tmp_path: Path) -> None:
 
 
 def test_a_host_name_leads_to_its_workload(lab: Lab, caddy: None) -> None:
-    """On every device, encrypted; plain requests are sent there."""
+    """On every device, encrypted, also without hub; plain requests are sent there."""
     lab.edgectl("deploy", lab.manifest("shop", SHOP), "--yes")
     lab.edgectl("deploy", str(ENTRANCE), "--yes")
-    for node in ("n1", "n2"):
-        place = f"--resolve shop.example:443:{lab.address(node)} https://shop.example/"
-        ask = f"curl --silent --insecure --max-time 5 {place} || true"
-        wait(lambda ask=ask: lab.run("n1", ask).startswith("web 1 on"), "an answer")
+    lab.cut_hub_and_broker()
+    try:
+        for node in ("n1", "n2"):
+            at = f"--resolve shop.example:443:{lab.address(node)} https://shop.example/"
+            ask = f"curl --silent --insecure --max-time 5 {at} || true"
+            wait(lambda ask=ask: lab.run("n1", ask).startswith("web 1 on"), "an answer")
+    finally:
+        lab.lab("heal")
     plain = f"--header 'Host: shop.example' http://{lab.address('n2')}/"
     code = "--write-out '%{http_code} %{redirect_url}' --output /dev/null"
     said = lab.run("n1", f"curl --silent {code} {plain}")
