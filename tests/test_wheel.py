@@ -50,6 +50,8 @@ def test_the_source_archive_makes_the_same_wheel(tmp_path: Path) -> None:
     """Some install from it, and no clone is there then."""
     (made,) = SdistBuilder(str(ROOT)).build(directory=str(tmp_path))
     with tarfile.open(made) as archive:
-        archive.extractall(tmp_path / "source", filter="data")
+        # Debian 12's Python has no filters yet, and later ones warn without.
+        archive.extraction_filter = getattr(tarfile, "data_filter", None)
+        archive.extractall(tmp_path / "source")  # noqa: S202 - we just made it
     (source,) = (tmp_path / "source").iterdir()
     assert packed(source, tmp_path / "a") == packed(ROOT, tmp_path / "b")
