@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 
-from edge.lab import state
+from edge.lab import power, state
 from tests.support import images
 from tests.support.labs import Lab, lab, python_environment, wait
 
@@ -98,6 +98,7 @@ def device(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Device]:
         yield blank
         blank.stop()
         blank.init.close()
+        power.unmount(made.folder / NAME)  # where its daemon kept secrets
 
 
 @pytest.fixture(scope="module")
