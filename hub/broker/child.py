@@ -113,9 +113,10 @@ async def end(
             return
         # Again, because Mosquitto forgets a signal that comes while it starts.
         process.terminate()
+        # Our task is cancelled by now, and then the `asyncio.timeout` of Debian 12's
+        # Python (3.11.2) cancels it once more.
         with suppress(TimeoutError):
-            async with asyncio.timeout(ASK_EVERY):
-                await process.wait()
+            await asyncio.wait_for(process.wait(), ASK_EVERY)
     with suppress(ProcessLookupError):
         process.kill()
     await process.wait()

@@ -153,6 +153,23 @@ async def test_a_child_that_does_not_listen_is_killed():
     assert process.returncode == -signal.SIGKILL
 
 
+async def test_a_task_that_is_cancelled_ends_its_child_all_the_same():
+    """That is how the hub stops its broker."""
+    process = await started(sys.executable, "-c", STUBBORN)
+
+    async def supervise() -> None:
+        try:
+            await process.wait()
+        finally:
+            await child.end(process, within=0.5)
+
+    task = asyncio.create_task(supervise())
+    await asyncio.sleep(0)
+    task.cancel()
+    await asyncio.wait({task})
+    assert process.returncode == -signal.SIGKILL
+
+
 async def test_ending_what_has_ended_is_fine():
     """Twice is not an error."""
     process = await asyncio.create_subprocess_exec("true")
