@@ -23,8 +23,11 @@ from edge.ctl.output.exits import Exit
 from edge.ctl.standby import client
 from edge.errors import ConfigError
 
+COMMANDS = ("deploy", "describe", "plan", "show", "why")
 LOADED = (
-    *("deploy", "describe", "plan", "show", "why"),  # of edge.ctl.commands
+    *(f"edge.ctl.commands.{name}" for name in COMMANDS),
+    # What a deploy loads only while the hub answers.
+    *(f"edge.ctl.deploy.{name}" for name in ("delivery", "manifests", "watch")),
 )
 LOOK_EVERY = 60.0
 """Seconds between looks whether the agent is still there."""
@@ -96,8 +99,7 @@ def main(arguments: list[str]) -> None:
 def _stand_by(listener: socket.socket) -> None:
     signal.signal(signal.SIGCHLD, signal.SIG_IGN)  # copies need no burial
     for name in LOADED:
-        import_module(f"edge.ctl.commands.{name}")
-    import_module("edge.ctl.fleet.early")
+        import_module(name)
     gc.collect()
     gc.freeze()
     files = _files()

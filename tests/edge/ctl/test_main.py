@@ -145,6 +145,17 @@ def test_nobody_waits_for_modules_that_are_not_needed_yet(words, later, at_most)
     assert sum(name.startswith(("edge", "node")) for name in loaded) <= at_most
 
 
+def test_whoever_stands_by_has_loaded_all_that_a_deploy_needs():
+    """Each copy would load the rest anew, which takes a tenth of a deploy's time."""
+    code = (
+        "import importlib, sys; from edge.ctl.standby import server\n"
+        "for each in server.LOADED: importlib.import_module(each)\n"
+        "print(*sys.modules)"
+    )
+    said = subprocess.check_output([sys.executable, "-c", code], text=True)
+    assert {*PLANNING, *BESIDE_THE_DEVICES, "edge.ctl.fleet.early"} <= {*said.split()}
+
+
 def test_the_program_ends_without_what_a_thread_still_uses():
     """OpenSSL frees its memory at `exit`: whoever asks a registry then would crash.
 
