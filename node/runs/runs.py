@@ -85,6 +85,8 @@ class Runs(Struct, kw_only=True):
     _jobs: dict[Slot, Job] = field(default_factory=dict)
     _needed: frozenset[str] = frozenset()
     """Jobs whose output a step reads, by name."""
+    _swept_for: set[str] | None = None
+    """The deployments beside which nothing was found."""
     _records: dict[Slot, JobRecord] = field(default_factory=dict)
     _inboxes: dict[Slot, Inbox] = field(default_factory=dict)
     _refused: set[Slot] = field(default_factory=set)
@@ -192,14 +194,18 @@ class Runs(Struct, kw_only=True):
         A job that is elsewhere for now loses nothing: it may come back to its messages.
         """
         kept = {*deployments, *map(deployment_of, self._jobs)}
-        for path in self.folder.glob("*+*"):
-            if path.name.partition("+")[0] not in kept:
-                with suppress(StoreError):  # the next turn tries again
-                    files.remove(path)
+        if kept == self._swept_for:  # every turn asks, also those of an idle device
+            return
         handed = Path(self.handed).glob("*") if self.handed else ()  # "" is not "."
-        for path in (*self.folder.glob(f"{INBOXES}/*+*"), *handed):
-            if path.name.partition("+")[0] not in kept:
+        found = (*self.folder.glob("*+*"), *self.folder.glob(f"{INBOXES}/*+*"), *handed)
+        left = [each for each in found if each.name.partition("+")[0] not in kept]
+        for path in left:
+            if path.parent != self.folder:
                 run_files.remove(str(path))
+                continue
+            with suppress(StoreError):  # the next turn tries again
+                files.remove(path)
+        self._swept_for = None if left else kept
         for slot in {*self._records, *self._inboxes}:
             if deployment_of(slot) not in kept:
                 self._records.pop(slot, None)
