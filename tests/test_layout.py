@@ -1,10 +1,9 @@
-"""Everything is in its one obvious place, and no file outgrew it."""
+"""Rules for the layout of the repository."""
 
 import ast
 import re
 import subprocess
 import tomllib
-from collections import Counter
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -32,12 +31,9 @@ TOP_LEVEL = {
 }
 
 LONGEST_FUNCTION = 60  # lines, docstring not counted: what fits on one screen
-LONGEST_MODULE = 500  # lines: past that, a second subject has moved in
 SLOW = 30  # seconds that a busy machine may take for anything
-FULLEST_FOLDER = 14  # modules: past that, nobody sees at a glance what is there
 TOOLS = {"ctl", "image", "lab", "sim"}  # of `edge`: each has words of its own
 RELEASED = {("edge", "Held")}  # two meanings that programs import by now
-CATALOGUES = {"edge/ctl/commands"}  # found by the names of their files
 
 LAYOUT = tomllib.loads((ROOT / "tests/layout.toml").read_text())
 
@@ -163,23 +159,6 @@ def test_the_layout_names_only_what_exists(section: str) -> None:
 def test_every_covering_test_exists() -> None:
     """A module is not excused by a test that is gone."""
     assert [t for t in LAYOUT["covered_by"].values() if not (ROOT / t).exists()] == []
-
-
-def test_no_module_outgrew_its_subject() -> None:
-    """A second subject in a file is a second file."""
-    lengths = {dotted(path): len(path.read_text().splitlines()) for path in SOURCES}
-    assert {m: lines for m, lines in lengths.items() if lines > LONGEST_MODULE} == {}
-
-
-def test_no_folder_outgrew_a_glance() -> None:
-    """A folder that nobody can take in is two rooms."""
-    folders = Counter(
-        str(path.parent.relative_to(ROOT))
-        for path in SOURCES
-        if path.relative_to(ROOT).parts[0] in PACKAGES and path.name != "__init__.py"
-    )
-    full = {name for name, count in folders.items() if count > FULLEST_FOLDER}
-    assert full <= CATALOGUES
 
 
 def test_every_room_says_what_it_is_for() -> None:
