@@ -55,7 +55,9 @@ from node.containers.replica import Container, Replica, Sighting
 from node.containers.runtime import Detour
 from node.containers.store import image_store
 from node.containers.store.image_store import ImageStore
+from node.containers.stored_volumes import StoredVolume
 from node.containers.user_ids import UserIds
+from node.containers.volume_store import VolumeStore
 from node.device import devfs
 
 STOP_MARGIN = 30.0
@@ -219,6 +221,10 @@ class PodmanRuntime:
         except RuntimeFailure:
             # The first try told Podman that the process is gone; the second removes.
             await self._call(request, missing_is_fine=True)
+
+    async def volumes(self) -> tuple[StoredVolume, ...]:
+        """Return the named and image volumes of all deployments, without sizes."""
+        return (await podman_api.call(VolumeStore(self._api).inventory)).stored()
 
     async def owner(self, container: str) -> UserIds:
         """Return the user and group of a container's process, running or not."""

@@ -77,12 +77,14 @@ def compare(
     drafts = tuple(
         drafting.draft(
             opened,
-            manifests.content(written, workloads, of),
+            manifests.content(written, workloads, lookup.declared_volumes, of),
             rows,
             is_dry=is_dry,
             is_yes=is_yes,
         )
-        for written, workloads in zip(folder.manifests, found, strict=True)
+        for written, workloads, lookup in zip(
+            folder.manifests, found, asked, strict=True
+        )
     )
     return Pending(
         drafts=drafts,

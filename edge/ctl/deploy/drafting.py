@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 import msgspec
 
 from edge import documents, placement, trust
-from edge.ctl.deploy import calls, clashes, impact, rollout_limits
+from edge.ctl.deploy import calls, clashes, images, impact, rollout_limits
 from edge.ctl.deploy import plan as plans
 from edge.ctl.deploy.clashes import Clash
 from edge.ctl.deploy.impact import Ground
@@ -51,6 +51,8 @@ class Content(msgspec.Struct, frozen=True, kw_only=True):
     """The folder it comes from; "" leaves it where it is."""
     given: Mapping[str, bytes] = {}
     """Values of secrets that come with it, by short name."""
+    declared_volumes: images.VolumePaths = {}
+    """Image ID → `VOLUME` paths, for the images that were looked up."""
     is_compose: bool = False
     """Whether it comes from a Compose file, which was written for one machine."""
     is_forced: bool = False
@@ -201,6 +203,8 @@ def _planned(
         runs=device_rows.running(rows.replicas, older),
         disks=device_rows.disks(rows.nodes),
         missing=frozenset(made.missing),
+        image_volumes=_image_volumes(opened, content, deployment),
+        old_image_volumes=_image_volumes(opened, content, before),
     )
     plan = plans.make(before, deployment, placed, where, ground.runs)
     found = calls.told(impact.told(plan, ground), ledger.deployments, deployment)
@@ -213,6 +217,13 @@ def _planned(
         voters=foreseen.documents,
         is_compose=content.is_compose,
     )
+
+
+def _image_volumes(
+    opened: Fleet, content: Content, deployment: Deployment | None
+) -> images.VolumePaths:
+    workloads = deployment.workloads if deployment else ()
+    return images.volumes_by_workload(opened, workloads, content.declared_volumes)
 
 
 def _says_more(opened: Fleet, before: Deployment | None, made: Deployment) -> bool:

@@ -1,14 +1,15 @@
 """The images of a manifest, as they are signed: looked up while the hub is asked."""
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from queue import SimpleQueue
 
 from msgspec.structs import replace
 
-from edge import manifest
+from edge import image_volumes, manifest
 from edge.api.nodes import NodeRow
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.home import contexts
+from edge.ctl.output import terminal
 from edge.ctl.registry import indexes
 from edge.ctl.registry.asking import Desk, Resolved
 from edge.ctl.registry.indexes import USUAL
@@ -22,6 +23,7 @@ from edge.registry.access import Access
 
 FOLDER = "manifests"
 """Where what registries said is kept, in the home of edgectl."""
+VolumePaths = Mapping[str, tuple[str, ...]]
 
 
 def desk(opened: Fleet) -> Desk:
@@ -32,6 +34,24 @@ def desk(opened: Fleet) -> Desk:
         context.insecure_registries,
         mirrored=context.mirrors,
     )
+
+
+def volumes_by_workload(
+    opened: Fleet, workloads: Collection[Workload], declared: VolumePaths
+) -> VolumePaths:
+    """Return workload name → the `VOLUME` paths that get an image volume.
+
+    ``declared`` has the paths by image ID. Other images are read from the cache; no
+    registry is contacted. Workloads without such paths are left out.
+    """
+    missing = _image_names(workloads).keys() - declared.keys()
+    known = {**desk(opened).cached_volumes(missing), **declared}
+    by_workload = {}
+    for workload in workloads:
+        paths = (p for each in _image_names([workload]) for p in known.get(each, ()))
+        if uncovered := image_volumes.uncovered(workload, paths):
+            by_workload[workload.name] = uncovered
+    return by_workload
 
 
 class Images:
@@ -46,6 +66,8 @@ class Images:
         self._desk = desk(opened)
         self._wanted: SimpleQueue[frozenset[str]] = SimpleQueue()
         self._asking = self._desk.images(self._names, self._wanted.get)
+        self.declared_volumes: VolumePaths = {}
+        """Image ID → `VOLUME` paths; set by `workloads`."""
 
     def workloads(self, nodes: Iterable[NodeRow]) -> tuple[Workload, ...]:
         """Return the workloads with images for every device there is.
@@ -70,7 +92,26 @@ class Images:
                 ) from image
             images[name] = indexes.merged(image, known, old)
         self._check_disks(images, logins)
-        return self._with_exposed(manifest.resolve(self._written, images), logins)
+        workloads = manifest.resolve(self._written, images)
+        self.declared_volumes = self._read_volumes(workloads, logins)
+        return self._with_exposed(workloads, logins)
+
+    def _read_volumes(
+        self, workloads: tuple[Workload, ...], logins: Mapping[str, Access]
+    ) -> VolumePaths:
+        """Return the `VOLUME` paths of the new images and of those they replace."""
+        new = _image_names(workloads)
+        newest = self._opened.ledger.deployments.get(self._written.name)
+        old = _image_names(newest.workloads if newest else ())
+        # A repository that the manifest no longer uses may be unreachable.
+        old = {image_id: name for image_id, name in old.items() if name in new.values()}
+        declared = self._desk.volumes(new | old, logins)
+        for name in sorted({new[each] for each in new.keys() - declared.keys()}):
+            terminal.tell(
+                f"warning: cannot read the configuration of image {name}, "
+                "so there are no warnings about its VOLUME paths"
+            )
+        return declared
 
     def _check_disks(
         self, images: Mapping[str, Image], logins: Mapping[str, Access]
@@ -128,6 +169,17 @@ class Images:
         newest = self._opened.ledger.deployments.get(self._written.name)
         workloads = newest.workloads if newest else ()
         return tuple(image for each in workloads for image in each.images)
+
+
+def _image_names(workloads: Iterable[Workload]) -> dict[str, str]:
+    """Return image ID → image name, for the workloads that can have image volumes."""
+    return {
+        platform.image_id: each.image.reference
+        for each in workloads
+        if not (each.run or each.disk)
+        for platform in each.image.platforms
+        if not platforms.is_unread(platform)
+    }
 
 
 def _architectures(nodes: Iterable[NodeRow]) -> frozenset[str]:

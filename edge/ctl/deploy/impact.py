@@ -84,6 +84,10 @@ class Ground(Struct, frozen=True, kw_only=True, dict=True):
     """Bytes free where images go, of devices that said so."""
     missing: frozenset[str] = frozenset()
     """Secrets that nobody ever set, as ``deployment/name``."""
+    image_volumes: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
+    """Workload name → the `VOLUME` paths of its image that get an image volume."""
+    old_image_volumes: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
+    """The same for `before`."""
 
     @property
     def limits(self) -> Rollout | None:

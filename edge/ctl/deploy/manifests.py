@@ -134,19 +134,23 @@ def drafted(
 
         rows = replace(rows, labels={picked.node: {NODE_LABEL: picked.node}})
         words = labelling.words(opened, rows, is_yes=is_yes or is_dry)
-    made = content(written, asked.workloads(rows.nodes))
+    made = content(written, asked.workloads(rows.nodes), asked.declared_volumes)
     found = drafting.draft(opened, made, rows, is_dry=is_dry, is_yes=is_yes)
     found.handout.documents[:0] = words
     return found
 
 
 def content(
-    written: Manifest, workloads: tuple[Workload, ...], of: str = ""
+    written: Manifest,
+    workloads: tuple[Workload, ...],
+    declared_volumes: images.VolumePaths,
+    of: str = "",
 ) -> Content:
     """Return what a manifest has run, with its images found; ``of`` is its set."""
     return Content(
         name=written.name,
         workloads=workloads,
+        declared_volumes=declared_volumes,
         stage=lambda made, fleet, back: rollout_limits.staged(
             made, written, fleet, back
         ),

@@ -14,6 +14,7 @@ from urllib.parse import urlsplit
 
 import msgspec
 
+from edge.ctl.registry import indexes
 from edge.ctl.registry.indexes import USUAL
 from edge.ctl.registry.logins import Logins
 from edge.ctl.registry.lookup import Entrance, Lookup
@@ -26,6 +27,7 @@ from edge.registry import mirrors
 from edge.registry.access import ANYBODY, Access
 
 ANSWER_WITHIN = 300.0  # seconds for all images of a manifest; a slow line takes ten
+VOLUMES_WITHIN = 30.0  # seconds for their configurations; a deploy goes on without
 LOCAL = frozenset({"localhost", "127.0.0.1", "::1"})
 """No other address of this machine: a network can give that to somebody else."""
 Resolved = dict[str, Image | ManifestError]
@@ -124,6 +126,36 @@ class Desk:
             return found
 
         return Task(ask).answer()
+
+    def cached_volumes(self, image_ids: Iterable[str]) -> dict[str, tuple[str, ...]]:
+        """Return image ID → `VOLUME` paths, for the images whose config is cached."""
+        paths = {}
+        for image_id in image_ids:
+            if (body := self._remembered.get(image_id)) is not None:
+                with suppress(EdgeError):
+                    paths[image_id] = indexes.volume_paths(body)
+        return paths
+
+    def volumes(
+        self, wanted: Mapping[str, str], fleet: Mapping[str, Access]
+    ) -> dict[str, tuple[str, ...]]:
+        """Return image ID → `VOLUME` paths; ``wanted`` maps image IDs to image names.
+
+        An image whose configuration cannot be read in time is left out.
+        """
+        paths = self.cached_volumes(wanted)
+        missing = [each for each in wanted if each not in paths]
+
+        def ask() -> None:
+            with closing(Lookup(self._entrance(fleet), self._remembered)) as lookup:
+                for image_id in missing:
+                    with suppress(EdgeError):
+                        paths[image_id] = lookup.volumes(wanted[image_id], image_id)
+
+        if missing:
+            with suppress(TemporaryError):
+                Task(ask).answer(VOLUMES_WITHIN)
+        return dict(paths)
 
     def lacks_disk(self, image: Image, fleet: Mapping[str, Access]) -> bool:
         """Return whether an image is known to have no disk of a virtual machine."""

@@ -78,6 +78,8 @@ class ImageConfig(_Part, frozen=True, rename="pascal"):
 
     exposed_ports: dict[str, object] | None = None
     """``5432/tcp`` → nothing."""
+    volumes: dict[str, object] | None = None
+    """The keys are its `VOLUME` paths."""
 
 
 class ConfigText(_Part, frozen=True):
@@ -96,6 +98,12 @@ def served(known: Iterable[Serve], names: Iterable[str]) -> tuple[Serve, ...]:
             port = replace(port, protocol="udp") if protocol == "udp" else port
             found[port] = None
     return tuple(found)[:SERVED_MAX]
+
+
+def volume_paths(body: bytes) -> tuple[str, ...]:
+    """Return the `VOLUME` paths in an image's configuration."""
+    config = read(body, ConfigText).config
+    return tuple(sorted((config.volumes if config else None) or ()))
 
 
 def read(body: bytes, shape: type[Shape]) -> Shape:

@@ -124,6 +124,12 @@ class Lookup:
         config = indexes.read(body, ConfigText).config
         return tuple(sorted((config.exposed_ports if config else None) or ()))
 
+    def volumes(self, name: str, image_id: str) -> tuple[str, ...]:
+        """Return the `VOLUME` paths that an image declares."""
+        registry, _, repository = name.partition("/")
+        body = self._first(registry, repository, lambda found: found.blob(image_id))
+        return indexes.volume_paths(body)
+
     def lacks_disk(self, name: str, digest: str) -> bool:
         """Return whether the layers of one manifest are known to hold no disk."""
         registry, _, repository = name.partition("/")

@@ -1,0 +1,27 @@
+"""Which of an image's `VOLUME` paths get a volume of their own.
+
+Devices and `edgectl` apply the same rule, so a plan describes what a device will do.
+"""
+
+import posixpath
+from collections.abc import Iterable
+
+from edge.model import Workload
+
+
+def normalize(path: str) -> str:
+    """Return a `VOLUME` path as mounted: ``/data/`` and ``data`` are ``/data``."""
+    return posixpath.normpath(f"/{path.lstrip('/')}")
+
+
+def uncovered(workload: Workload, declared: Iterable[str]) -> tuple[str, ...]:
+    """Return the declared paths whose content a device keeps for this workload.
+
+    Only a volume or tmpfs on the very same path replaces an image volume; one on a
+    parent folder does not. Jobs and functions start empty on every run.
+    """
+    if workload.run or workload.disk:
+        return ()
+    covered = {each.target for each in workload.volumes}
+    covered |= {each.target for each in workload.tmpfs}
+    return tuple(sorted({*map(normalize, declared)} - {*map(normalize, covered), "/"}))

@@ -1,0 +1,247 @@
+"""The volumes on a device, and which image volume a new container gets.
+
+An *image volume* holds what a replica writes to a `VOLUME` path of its image. It
+belongs to one slot and one path. A slot has several for a path when two copies ran side
+by side (start-first, blue-green); the one with the highest generation is the current.
+
+All of this is stored in labels of Podman volumes, so it does not depend on the daemon's
+state folder. Podman can neither rename a volume nor change its labels. To adopt an
+anonymous volume, or to raise a volume's generation, an empty *record* volume is created
+whose labels point to the volume with the data.
+"""
+
+import hashlib
+import re
+from collections.abc import Collection, Iterable, Mapping
+
+from msgspec import Struct
+
+from edge import names
+from node.containers.container_spec import PREFIX, REVISION_LABEL, SLOT_LABEL
+from node.containers.container_spec import volume_name as podman_name
+from node.containers.replica import Replica
+
+NAME_LABEL = f"{PREFIX}.volume"
+PATH_LABEL = f"{PREFIX}.path"
+DATA_LABEL = f"{PREFIX}.data"
+GENERATION_LABEL = f"{PREFIX}.generation"
+REPLICA_MAX, FOLDER_MAX = 28, 16
+"""Characters of a name's readable parts; with hash and generation it stays below 64."""
+
+
+class StoredVolume(Struct, frozen=True):
+    """A volume of a deployment on this device."""
+
+    deployment: str
+    volume: str
+    """The name that users see."""
+    slot: str = ""
+    """The owner of an image volume; "" for a named volume."""
+
+
+class PodmanVolume(Struct, frozen=True, rename="pascal"):
+    """One entry of Podman's list of volumes."""
+
+    name: str
+    labels: dict[str, str] | None = None
+    mountpoint: str = ""
+
+
+class ImageVolume(Struct, frozen=True, kw_only=True):
+    """The volume of one slot for one `VOLUME` path."""
+
+    slot: str
+    path: str
+    name: str
+    """The name that users see."""
+    data: str
+    """Podman's name of the volume with the data."""
+    generation: int
+    revision: int
+    """The revision of the first container that mounted it."""
+
+    @property
+    def deployment(self) -> str:
+        """Return the deployment of its slot."""
+        return names.deployment_of(self.slot)
+
+    @property
+    def is_adopted(self) -> bool:
+        """Return whether the data is in an anonymous volume of an older release."""
+        return is_anonymous(self.data)
+
+    @property
+    def record(self) -> str:
+        """Return Podman's name of a record; no manifest can name such a volume."""
+        return f"{podman_name(self.deployment, self.name)}.{self.generation}"
+
+    @property
+    def labels(self) -> dict[str, str]:
+        """Return the labels of the volume itself, or of its record."""
+        return {
+            SLOT_LABEL: self.slot,
+            PATH_LABEL: self.path,
+            NAME_LABEL: self.name,
+            DATA_LABEL: self.data,
+            GENERATION_LABEL: str(self.generation),
+            REVISION_LABEL: str(self.revision),
+        }
+
+
+class Sibling(Struct, frozen=True, kw_only=True):
+    """An existing container of the slot that gets a new one."""
+
+    version: int
+    volumes: frozenset[str]
+    """Podman's names of the volumes it mounts."""
+    is_running: bool
+    is_replaced: bool
+    """Whether it is stopped before the new container starts."""
+
+
+class Inventory:
+    """Podman's list of volumes, in Tutti's terms."""
+
+    def __init__(self, listed: Iterable[PodmanVolume]) -> None:
+        """Read the labels; a record whose data was removed by hand is ignored."""
+        self.podman = {each.name: each for each in listed}
+        labelled = filter(None, (_parse(e.labels or {}) for e in self.podman.values()))
+        self.image_volumes: Mapping[str, ImageVolume] = {
+            each.data: each
+            for each in sorted(labelled, key=lambda each: each.generation)
+            if each.data in self.podman
+        }
+        """By Podman's name of the data."""
+
+    def stored(self) -> tuple[StoredVolume, ...]:
+        """Return the volumes of all deployments; other programs' are left out."""
+        volumes = [
+            StoredVolume(each.deployment, each.name, each.slot)
+            for each in self.image_volumes.values()
+        ]
+        for name in self.podman.keys() - self.image_volumes.keys():
+            prefix, _, rest = name.partition("-")
+            deployment, _, volume = rest.partition("_")
+            if prefix == PREFIX and names.is_name(deployment) and names.is_name(volume):
+                volumes.append(StoredVolume(deployment, volume))
+        return tuple(sorted(volumes, key=lambda each: (each.deployment, each.volume)))
+
+    def find(self, deployment: str, volume: str) -> ImageVolume | None:
+        """Return the image volume that users know by this name, if it is one."""
+        for each in self.image_volumes.values():
+            if (each.deployment, each.name) == (deployment, volume):
+                return each
+        return None
+
+    def data_name(self, deployment: str, volume: str) -> str:
+        """Return Podman's name of the volume that users know by this name."""
+        found = self.find(deployment, volume)
+        return found.data if found else podman_name(deployment, volume)
+
+    def of_slot(self, slot: str, path: str = "") -> list[ImageVolume]:
+        """Return a slot's image volumes, for one path or all, the current one last."""
+        volumes = (e for e in self.image_volumes.values() if e.slot == slot)
+        wanted = (each for each in volumes if path in {"", each.path})
+        return sorted(wanted, key=lambda each: each.generation)
+
+    def records(self, volume: ImageVolume) -> list[str]:
+        """Return Podman's names of the records that point to a volume."""
+        return sorted(
+            name
+            for name, each in self.podman.items()
+            if name != volume.data
+            and (each.labels or {}).get(DATA_LABEL) == volume.data
+        )
+
+    def next_generation(self, slot: str) -> int:
+        """Return a generation above all that the slot's volumes and records have."""
+        labelled = filter(None, (_parse(e.labels or {}) for e in self.podman.values()))
+        return 1 + max((e.generation for e in labelled if e.slot == slot), default=0)
+
+    def new(self, slot: str, path: str, revision: int, data: str = "") -> ImageVolume:
+        """Return a volume with an unused name; ``data`` names one to adopt."""
+        deployment, generation = names.deployment_of(slot), self.next_generation(slot)
+        while podman_name(deployment, _name(slot, path, generation)) in self.podman:
+            generation += 1
+        name = _name(slot, path, generation)
+        return ImageVolume(
+            slot=slot,
+            path=path,
+            name=name,
+            data=data or podman_name(deployment, name),
+            generation=generation,
+            revision=revision,
+        )
+
+
+def choose(
+    replica: Replica, volumes: Iterable[ImageVolume], siblings: Collection[Sibling]
+) -> ImageVolume | None:
+    """Return which of a path's volumes a new container gets; None means a fresh one.
+
+    It never gets the volume of a container that keeps running. Beside an older copy it
+    does not get the stale data of an earlier rollout either. A revision that is rolled
+    back to gets the volume it had before.
+    """
+    staying = [each for each in siblings if not each.is_replaced]
+    replaced = [each for each in siblings if each.is_replaced]
+    free = [v for v in volumes if not any(v.data in e.volumes for e in staying)]
+    if staying and not replica.is_elder:
+        oldest = min(each.version for each in staying)
+        inherited = {v for e in replaced if e.version > oldest for v in e.volumes}
+        free = [v for v in free if v.revision == replica.version or v.data in inherited]
+    elif replica.is_elder:
+        free = [each for each in free if each.revision <= replica.version]
+
+    def rank(volume: ImageVolume) -> tuple[bool, bool, bool, bool, int]:
+        users = [each for each in replaced if volume.data in each.volumes]
+        return (
+            volume.revision <= replica.version,
+            any(each.is_running for each in users),
+            bool(users),
+            volume.revision == replica.version,
+            volume.generation,
+        )
+
+    return max(free, key=rank, default=None)
+
+
+def is_anonymous(podman_volume: str) -> bool:
+    """Return whether Podman itself named a volume that one of our containers mounts."""
+    return not podman_volume.startswith(f"{PREFIX}-")
+
+
+def belongs_to(volume: str, slot: str) -> bool:
+    """Return whether a name that users see is that of an image volume of this slot."""
+    return volume.rpartition("-")[0].endswith(f"-{_hash(slot)}")
+
+
+def _name(slot: str, path: str, generation: int) -> str:
+    """Return ``db-1-data-3fa2c1d0-1``; the hash sets it apart from users' names."""
+    replica = _words(names.replica_of(slot))[:REPLICA_MAX]
+    folder = _words(path.rpartition("/")[2])[:FOLDER_MAX]
+    return _words(f"{replica}-{folder}-{_hash(slot)}-{generation}")
+
+
+def _words(text: str) -> str:
+    return "-".join(re.findall(r"[a-z0-9]+", text.lower()))
+
+
+def _hash(slot: str) -> str:
+    return hashlib.sha256(slot.encode()).hexdigest()[:8]
+
+
+def _parse(labels: Mapping[str, str]) -> ImageVolume | None:
+    try:
+        volume = ImageVolume(
+            slot=labels[SLOT_LABEL],
+            path=labels[PATH_LABEL],
+            name=labels[NAME_LABEL],
+            data=labels[DATA_LABEL],
+            generation=int(labels[GENERATION_LABEL]),
+            revision=int(labels[REVISION_LABEL]),
+        )
+    except (KeyError, ValueError):
+        return None
+    is_valid = names.SLOT.fullmatch(volume.slot) and names.is_name(volume.name)
+    return volume if is_valid else None

@@ -1,0 +1,125 @@
+"""Podman's volumes: listed, created, adopted and removed.
+
+`node.containers.stored_volumes` has the rules. Calls block, as in `podman_api`.
+"""
+
+import os
+from contextlib import suppress
+
+import msgspec
+from msgspec.structs import replace
+
+from edge.errors import RuntimeFailure
+from node.containers import container_spec
+from node.containers.podman_api import NOT_FOUND, UNLISTED, Call, PodmanApi
+from node.containers.stored_volumes import ImageVolume, Inventory, PodmanVolume
+
+EMPTY_IMAGE = "localhost/tutti-empty:1"
+"""An image without a file, for containers that only mount a volume."""
+
+
+class VolumeStore:
+    """The volumes behind one Podman socket."""
+
+    def __init__(self, api: PodmanApi) -> None:
+        """Nothing is cached: Podman's labels are the only state."""
+        self._api = api
+
+    def inventory(self) -> Inventory:
+        """Return all volumes, with one call and without their sizes."""
+        body = self._api.call(Call("GET", "/volumes/json")).body
+        try:
+            listed = msgspec.json.decode(body, type=list[PodmanVolume] | None)
+        except msgspec.MsgspecError as error:
+            raise RuntimeFailure(f"cannot read Podman's volumes: {error}") from error
+        return Inventory(listed or ())
+
+    def create(self, slot: str, path: str, revision: int) -> ImageVolume:
+        """Create an image volume; Podman fills it from the image at the first start."""
+        volume = self.inventory().new(slot, path, revision)
+        self._create(volume.data, volume)
+        return volume
+
+    def adopt(self, slot: str, path: str, revision: int, anonymous: str) -> None:
+        """Make an anonymous volume the current one of a path; no data is moved."""
+        volume = self.inventory().new(slot, path, revision, anonymous)
+        self._pin(volume)
+        self._create(volume.record, volume)
+
+    def make_current(self, volume: ImageVolume) -> None:
+        """Make a volume the one that the slot's next container gets."""
+        inventory = self.inventory()
+        volumes = inventory.of_slot(volume.slot, volume.path)
+        if not volumes or volumes[-1].data == volume.data:
+            return
+        raised = replace(volume, generation=inventory.next_generation(volume.slot))
+        self._create(raised.record, raised)
+        for record in inventory.records(volume):
+            self._delete(f"/volumes/{record}")
+
+    def remove(self, deployment: str, name: str) -> None:
+        """Remove a volume by the name users see; Podman refuses one that is mounted."""
+        inventory = self.inventory()
+        volume = inventory.find(deployment, name)
+        request = Call("DELETE", f"/volumes/{inventory.data_name(deployment, name)}")
+        if volume and volume.is_adopted:
+            self._delete(f"/containers/{_pin_name(volume)}")
+        try:
+            self._api.call(request)
+        except RuntimeFailure:
+            if volume and volume.is_adopted:
+                self._pin(volume)
+            raise
+        for record in inventory.records(volume) if volume else ():
+            self._delete(f"/volumes/{record}")
+
+    def import_empty_image(self) -> None:
+        """Make sure that `EMPTY_IMAGE` is in Podman's store."""
+        exists = Call("GET", f"/images/{EMPTY_IMAGE}/exists")
+        if self._api.call(exists, missing_is_fine=True).status == NOT_FOUND:
+            query, archive = {"reference": EMPTY_IMAGE}, container_spec.END_OF_ARCHIVE
+            self._api.call(Call("POST", "/images/import", query, archive))
+
+    def _pin(self, volume: ImageVolume) -> None:
+        """Mount an anonymous volume in a container that is never started.
+
+        After a rollback of the daemon, the older release removes containers together
+        with their anonymous volumes. Podman keeps a volume that another container has.
+        """
+        spec = {
+            "name": _pin_name(volume),
+            "image": EMPTY_IMAGE,
+            "command": ["never"],
+            "netns": {"nsmode": "none"},
+            "volumes": [{"Name": volume.data, "Dest": "/volume"}],
+        }
+        with suppress(RuntimeFailure):  # it exists already; this release needs no pin
+            self.import_empty_image()
+            self._api.call(Call("POST", "/containers/create", body=spec))
+
+    def _create(self, name: str, volume: ImageVolume) -> None:
+        # Podman 4.3 reads "Label"; later versions prefer "Labels".
+        body = {"Name": name, "Label": volume.labels, "Labels": volume.labels}
+        self._api.call(Call("POST", "/volumes/create", body=body))
+
+    def _delete(self, path: str) -> None:
+        self._api.call(Call("DELETE", path), missing_is_fine=True)
+
+
+def has_no_files(folder: str) -> bool:
+    """Return whether a folder holds only empty folders; False if it is unreadable."""
+    pending = [folder]
+    try:
+        while pending:
+            with os.scandir(pending.pop()) as entries:
+                for entry in entries:
+                    if not entry.is_dir(follow_symlinks=False):
+                        return False
+                    pending.append(entry.path)
+    except OSError:
+        return False
+    return True
+
+
+def _pin_name(volume: ImageVolume) -> str:
+    return f"{container_spec.PREFIX}-pin-{volume.data[:12]}{UNLISTED}"
