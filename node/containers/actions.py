@@ -10,7 +10,7 @@ from msgspec import Struct
 
 from edge.model import Image, PlatformImage
 from edge.names import Slot, replica_of
-from node.containers.replica import Replica
+from node.containers.replica import Container, Replica
 
 
 class Pull(Struct, frozen=True, kw_only=True):
@@ -32,6 +32,9 @@ class Create(Struct, frozen=True, kw_only=True):
     container: str
     """The name it will have."""
     reason: str
+    replaces: tuple[Container, ...] = ()
+    """The slot's containers that are stopped or removed before it starts: it may take
+    over their image volumes."""
 
     def describe(self) -> str:
         """Return the action as a line of a plan."""
@@ -94,7 +97,7 @@ class Stop(Struct, frozen=True, kw_only=True):
 
 
 class Remove(Struct, frozen=True, kw_only=True):
-    """Remove a container with its writable layer; named volumes stay."""
+    """Remove a container with its writable layer; named and image volumes stay."""
 
     slot: Slot
     container: str

@@ -1,7 +1,7 @@
 """`Runtime` over Podman's API: what to ask for, and how its answers are read.
 
-- A look is one list of containers and, for each wanted image not yet seen, one question
-  whether it is here. The hot path of a deploy is create and start, nothing between.
+- A look is one list of containers and, for each wanted image not yet seen, whether it
+  is here and its `VOLUME` paths. The hot path of a deploy is create and start.
 - Images are created from by ID, so whoever moves a name on this device changes nothing.
 - A container whose monitor died can be removed only at the second try (Podman 4.3:
   the first finds out that it is not running); see docs/adr/0009-crash-repair.md.
@@ -44,6 +44,7 @@ from node.containers.config.config_files import ConfigFiles
 from node.containers.container_spec import Host
 from node.containers.covers import Shown
 from node.containers.ends.last_runs import LastRuns, Run
+from node.containers.image_volume_mounts import ImageVolumeMounts
 from node.containers.logs.log_folders import LogFolders
 from node.containers.machines.machine_spec import DISK_LABEL
 from node.containers.network import cable
@@ -106,6 +107,7 @@ class PodmanRuntime:
         self._own_network = OwnNetwork(api=self._api)
         self.cables = Cables(Path(host.networks))
         self._images = ImageStore(self._api)
+        self._image_volumes = ImageVolumeMounts(self._api, host.fleet)
         self.logs = LogFolders(host.logs)
         self._files = ConfigFiles(host.files)
         self._running_commands: dict[str, str] = {}
@@ -140,7 +142,7 @@ class PodmanRuntime:
             case Pull():
                 await self.pull(action.image, action.platform)
             case Create():
-                return await self.create(action.replica)
+                return await self.create(action.replica, action.replaces)
             case Reload():
                 await self.reload(action)
             case Start():
@@ -159,8 +161,13 @@ class PodmanRuntime:
         """Fetch what was signed for this device; refuse and remove anything else."""
         return await podman_api.call(self._images.pull, image, platform, detour)
 
-    async def create(self, replica: Replica) -> tuple[str, ...]:
-        """Create a replica's container; return what Podman warned of."""
+    async def create(
+        self, replica: Replica, replaces: Collection[Container] = ()
+    ) -> tuple[str, ...]:
+        """Create a replica's container; return what Podman warned of.
+
+        It may take over the image volumes of the containers in ``replaces``.
+        """
         sources = (each.source for each in replica.workload.volumes)
         if self._store is None and any(map(host.is_path, sources)):
             await self.store()
@@ -174,9 +181,7 @@ class PodmanRuntime:
         known = devfs.given(replica.workload)
         joint = self.cables.joint(replica, container_spec.name(replica))
         spec = container_spec.render(replica, self._host, places, known, joint)
-        if secret_mounts.variables(replica.workload.secrets.values()):
-            return await podman_api.call(self._create_with_variables, spec, replica)
-        return await podman_api.call(self._create, spec, replica.workload.tmpfs)
+        return await podman_api.call(self._create_with_volumes, spec, replica, replaces)
 
     async def reload(self, action: Reload) -> None:
         """Write files into a container that is there; tell its program if it runs."""
@@ -212,15 +217,8 @@ class PodmanRuntime:
         await self._call(request, missing_is_fine=True)
 
     async def remove(self, container: str) -> None:
-        """Remove a container and its anonymous volumes, whatever state it is in."""
-        # Docker's word for it is "v"; here that would be ignored.
-        query = {"force": "true", "timeout": "0", "volumes": "true"}
-        request = Call("DELETE", f"/containers/{container}", query=query)
-        try:
-            await self._call(request, missing_is_fine=True)
-        except RuntimeFailure:
-            # The first try told Podman that the process is gone; the second removes.
-            await self._call(request, missing_is_fine=True)
+        """Remove a container in any state; a service's data in volumes stays."""
+        await podman_api.call(self._remove, container)
 
     async def volumes(self) -> tuple[StoredVolume, ...]:
         """Return the named and image volumes of all deployments, without sizes."""
@@ -345,12 +343,29 @@ class PodmanRuntime:
         self.cables.look(ours)
         here = frozenset(image for image in images if self._images.has(image))
         return Sighting(
-            containers=tuple(ours),
+            containers=self._with_image_volumes(ours),
             images=here,
+            volume_paths={e: paths for e in here if (paths := self._volume_paths(e))},
             used=frozenset(image_store.with_prefix(entry.image_id) for entry in listed)
             | {each.disk_id for each in ours if each.disk_id},
             foreign=len(listed) - len(ours),
         )
+
+    def _with_image_volumes(self, containers: list[Container]) -> tuple[Container, ...]:
+        """Return containers with their image volumes; older revisions adopt first."""
+        self._image_volumes.only({each.id for each in containers})
+        observed = {
+            each.id: self._image_volumes.observe(each)
+            for each in sorted(containers, key=lambda each: each.version)
+            if each.attempt is None and self._volume_paths(each.image_id)
+        }
+        return tuple(observed.get(each.id, each) for each in containers)
+
+    def _volume_paths(self, image_id: str) -> tuple[str, ...]:
+        try:
+            return self._images.volume_paths(image_id)
+        except RuntimeFailure:  # one damaged image must not stop all observation
+            return ()
 
     def _container(self, entry: _Listed) -> Container | None:
         identity = container_spec.read_labels(entry.labels, self._host.fleet)
@@ -393,6 +408,32 @@ class PodmanRuntime:
         if replica.workload.telemetry:
             folder = container_spec.telemetry_folder(replica, self._host)
             Path(folder).mkdir(parents=True, exist_ok=True)
+
+    def _remove(self, container: str) -> None:
+        with self._image_volumes.removing(container) as is_disposable:
+            # Docker's word for it is "v"; here that would be ignored.
+            volumes = "true" if is_disposable else "false"
+            query = {"force": "true", "timeout": "0", "volumes": volumes}
+            request = Call("DELETE", f"/containers/{container}", query=query)
+            try:
+                self._api.call(request, missing_is_fine=True)
+            except RuntimeFailure:
+                # The first try told Podman that the process is gone; this one removes.
+                self._api.call(request, missing_is_fine=True)
+
+    def _create_with_volumes(
+        self, spec: Mapping[str, Any], replica: Replica, replaces: Collection[Container]
+    ) -> tuple[str, ...]:
+        image_id = image_store.with_prefix(spec["image"])
+        try:
+            declared = self._images.volume_paths(image_id)
+        except RuntimeFailure:
+            self._images.doubt(image_id)
+            raise
+        with self._image_volumes.creating(spec, replica, declared, replaces) as full:
+            if secret_mounts.variables(replica.workload.secrets.values()):
+                return self._create_with_variables(full, replica)
+            return self._create(full, replica.workload.tmpfs)
 
     def _create(
         self, spec: Mapping[str, Any], tmpfs: Iterable[Tmpfs]

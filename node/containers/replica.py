@@ -5,6 +5,7 @@ about a container is remembered elsewhere. Its *life* names one run of its proce
 another process id or another start is another life, whoever started it.
 """
 
+from collections.abc import Mapping
 from typing import Literal
 
 from msgspec import Struct
@@ -120,6 +121,8 @@ class Container(Struct, frozen=True, kw_only=True):
     """As `started_at`, 0 for none: a power cut leaves it so."""
     disk_id: str = ""
     """The image that a virtual machine boots from."""
+    volumes: tuple[str, ...] = ()
+    """Podman's names of its image volumes (`node.containers.stored_volumes`)."""
 
     @property
     def is_running(self) -> bool:
@@ -156,3 +159,5 @@ class Sighting(Struct, frozen=True, kw_only=True):
     used: frozenset[str] = frozenset()
     """Image IDs that any container was made from, ours or not."""
     foreign: int = 0
+    volume_paths: Mapping[str, tuple[str, ...]] = {}
+    """Image ID → its `VOLUME` paths, for those of `images` that have any."""

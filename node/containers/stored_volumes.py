@@ -89,7 +89,7 @@ class ImageVolume(Struct, frozen=True, kw_only=True):
 
 
 class Sibling(Struct, frozen=True, kw_only=True):
-    """An existing container of the slot that gets a new one."""
+    """Another container of the slot that gets a new one."""
 
     version: int
     volumes: frozenset[str]
@@ -197,9 +197,9 @@ def choose(
         users = [each for each in replaced if volume.data in each.volumes]
         return (
             volume.revision <= replica.version,
+            volume.revision == replica.version,
             any(each.is_running for each in users),
             bool(users),
-            volume.revision == replica.version,
             volume.generation,
         )
 
@@ -209,6 +209,11 @@ def choose(
 def is_anonymous(podman_volume: str) -> bool:
     """Return whether Podman itself named a volume that one of our containers mounts."""
     return not podman_volume.startswith(f"{PREFIX}-")
+
+
+def is_generated(volume: str) -> bool:
+    """Return whether a name, ours or Podman's, has the form of an image volume's."""
+    return re.search(r"-[0-9a-f]{8}-[0-9]+$", volume) is not None
 
 
 def belongs_to(volume: str, slot: str) -> bool:

@@ -5,7 +5,8 @@
 - The new container is created, then the old one stopped, then the new one started:
   never two of one slot at once, and what cannot even be created stops nothing.
 - Only where a rollout starts first, the old one serves on beside the new one until that
-  is healthy. What a slot goes back from is a newer one: it leaves at once.
+  is healthy. What a slot goes back from is a newer one: it leaves at once. So does one
+  with image volumes when only a secret changed: a second copy would lack its data.
 - One that ended, or is unhealthy, is started again when `backoff` allows.
 - One that wrote more than it may is removed at once, and made anew in the same way.
 - One whose process is gone while Podman believes in it, or that Podman cannot start in
@@ -15,6 +16,7 @@
 from collections.abc import Iterable, Mapping
 
 from msgspec import Struct, field
+from msgspec.structs import replace
 
 from edge.model import Port, ReplicaState
 from node.containers import container_spec
@@ -85,10 +87,21 @@ class Case(Struct, frozen=True, kw_only=True):
         older = [
             each
             for each in self.others
-            if each.is_running and each.version < self.replica.version
+            if each.is_running
+            and each.version < self.replica.version
+            and not self._hands_over_volumes(each)
         ]
         # Of two, the newer one was on its way when it was overtaken itself.
         return min(older, key=lambda each: (each.version, each.name), default=None)
+
+    def _hands_over_volumes(self, old: Container) -> bool:
+        """Return whether the wanted container has or gets the old one's volumes."""
+        if not old.volumes:
+            return False
+        if self.current and not set(old.volumes).isdisjoint(self.current.volumes):
+            return True
+        unrotated = replace(self.replica, secrets=self.provided.get(old.name, ""))
+        return container_spec.digest(unrotated, self.host) == old.spec
 
     @property
     def image_id(self) -> str:
@@ -260,10 +273,10 @@ def bring_up(case: Case) -> tuple[Action, ...]:
     """Return the way from whatever is there to the wanted container, running."""
     reason = _why(case)
     in_the_way = () if case.kept else _in_the_way(case)
-    made = () if case.kept else _make(case, in_the_way, reason)
-    container = case.kept.id if case.kept else case.name
     staying = (*in_the_way, case.bridge)
     rest = [each for each in case.others if each not in staying]
+    made = () if case.kept else _make(case, in_the_way, rest, reason)
+    container = case.kept.id if case.kept else case.name
     return (
         *made,
         *_stops(rest, reason),
@@ -289,11 +302,19 @@ def _in_the_way(case: Case) -> tuple[Container, ...]:
 
 
 def _make(
-    case: Case, in_the_way: Iterable[Container], reason: str
+    case: Case,
+    in_the_way: Iterable[Container],
+    replaced: Iterable[Container],
+    reason: str,
 ) -> tuple[Action, ...]:
     """Return how the container is created, and what goes before it."""
     gone = [leave(each, reason, case.provided) for each in in_the_way]
-    create = Create(replica=case.replica, container=case.name, reason=reason)
+    create = Create(
+        replica=case.replica,
+        container=case.name,
+        reason=reason,
+        replaces=(*in_the_way, *replaced),
+    )
     return (*(action for actions in gone for action in actions), create)
 
 

@@ -165,7 +165,12 @@ class _Scene:
         self.beside: dict[Slot, str] = {}
         """What people are told of the elder of each slot."""
         self.replicas = (*newer.values(), *self.elders.values())
-        self.spares = standby.spares(observed.standbys, newer.keys())
+        stateless = (
+            each
+            for each in observed.standbys
+            if not standby.has_image_volumes(each, observed.sighting, host)
+        )
+        self.spares = standby.spares(stateless, newer.keys())
         self.current = {each.key: self._current(each) for each in self.replicas}
         staying = {each.id for each in self.current.values() if each}
         everyone = observed.sighting.containers
@@ -365,18 +370,23 @@ class _Scene:
 
     def _others(self, replica: Replica, current: Container | None) -> list[Container]:
         """Return what has to go of a slot; of an elder, only what is in its own way."""
-        mine = self.slots.get(replica.slot, [])
+        others = [e for e in self.slots.get(replica.slot, []) if e is not current]
         if replica.is_elder:
-            name = container_spec.name(replica)
-            return [each for each in mine if each is not current and each.name == name]
-        elder = self.elders.get(replica.slot)
-        beside = self.current[elder.key] if elder else None
-        kept = container_spec.name(elder) if elder else ""
-        return [
-            each
-            for each in mine
-            if each is not current and each is not beside and each.name != kept
-        ]
+            return [each for each in others if self._belongs_to_elder(each)]
+        return [each for each in others if not self._belongs_to_elder(each)]
+
+    def _belongs_to_elder(self, container: Container) -> bool:
+        """Return whether it is the elder's container, or one the elder replaces."""
+        elder = self.elders.get(container.slot)
+        if elder is None:
+            return False
+        current = self.current[elder.key]
+        has_its_data = bool(container.volumes) and container.version <= elder.version
+        return (
+            container is current
+            or container.name == container_spec.name(elder)
+            or (current is None and has_its_data and container.id in self.going)
+        )
 
     def _pull(self, image_id: str, replicas: list[Replica]) -> _Ruling:
         about = ",".join(f"{each.slot}:{each.version}" for each in replicas)

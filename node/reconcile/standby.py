@@ -8,10 +8,11 @@ ahead has never run; it goes when its slot is no longer this device's to take ov
 from collections.abc import Iterable, Mapping
 from collections.abc import Set as AbstractSet
 
+from edge import image_volumes
 from edge.names import Slot
 from node.containers import container_spec
 from node.containers.container_spec import Host
-from node.containers.replica import Container, Replica
+from node.containers.replica import Container, Replica, Sighting
 
 
 def missing_images(
@@ -42,6 +43,13 @@ def spares(standbys: Iterable[Replica], own: AbstractSet[Slot]) -> dict[Slot, Re
         and not each.workload.volumes
         and each.workload.run is None
     }
+
+
+def has_image_volumes(replica: Replica, sighting: Sighting, host: Host) -> bool:
+    """Return whether its container would come with volumes: it cannot be a spare."""
+    image_id = container_spec.image_id(replica, host.architecture)
+    declared = sighting.volume_paths.get(image_id, ())
+    return bool(image_volumes.uncovered(replica.workload, declared))
 
 
 def is_spare(container: Container, spares: Mapping[Slot, Replica], host: Host) -> bool:

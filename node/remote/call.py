@@ -7,7 +7,7 @@ from edge.errors import ConfigError
 from edge.remote import bodies
 from edge.remote.bodies import Body, OfVolume
 from edge.remote.permission import Subject
-from node.containers import container_spec
+from node.containers import container_spec, stored_volumes
 from node.containers.container_spec import Host
 from node.containers.replica import Container, Replica
 from node.containers.runtime import Runtime
@@ -126,6 +126,12 @@ def users(place: Place, volume: OfVolume) -> tuple[Replica, ...]:
 def keeper(place: Place, volume: OfVolume) -> Subject:
     """Return whose a volume is: of its users, the one that is hardest to reach."""
     workloads = [each.workload for each in users(place, volume)]
+    workloads += [
+        each.workload
+        for each in placed(place)
+        if each.deployment == volume.deployment
+        and stored_volumes.belongs_to(volume.volume, each.slot)
+    ]
     found = (
         Subject(deployment=volume.deployment, workload=e) for e in (None, *workloads)
     )

@@ -127,16 +127,6 @@ async def test_a_container_that_is_gone_may_be_stopped_and_removed(device):
     await device.runtime.remove(gone)
 
 
-async def test_volumes_without_a_name_go_with_their_container(device):
-    """Every new version of a database would leave its folder on the disk."""
-    image = device.box.make_image("localhost/db:1", "CMD " + words(SLEEP), "VOLUME /v")
-    others = device.box.podman("volume", "ls", "-q")
-    container = await device.running(replica(signed(image)))
-    assert device.box.podman("volume", "ls", "-q") != others
-    await device.runtime.remove(container.id)
-    assert device.box.podman("volume", "ls", "-q") == others
-
-
 @pytest.fixture(scope="module")
 def pushed(box) -> Image:
     """An image that only the registry has, pinned by what the registry answers."""

@@ -125,7 +125,40 @@ def told(plan: Plan, ground: Ground) -> Plan:
         losses=tuple(_losses(staged, ground)),
         shortages=some(_memory_shortages(staged, ground)),
         notes=(*staged.notes, *_unread(staged, ground), *_emulated(staged, ground)),
+        warnings=(*_fresh_volumes(staged, ground), *_unmounted_volumes(staged, ground)),
     )
+
+
+def _fresh_volumes(plan: Plan, ground: Ground) -> Iterator[str]:
+    """Yield where a second copy starts beside the one that has the image volumes."""
+    beside = {each.workload for each in plan.changes if each.order == "start-first"}
+    for name in sorted(beside):
+        old = ground.old_image_volumes.get(name, ())
+        if paths := [
+            each for each in ground.image_volumes.get(name, ()) if each in old
+        ]:
+            yield (
+                f"{name}: the new copy starts beside the old one, so it gets a fresh "
+                f"volume for {few(paths)} (a VOLUME of its image). The old data stays "
+                "in `edgectl volumes`. To keep using it, deploy with order = "
+                '"stop-first" and a rolling or canary strategy; if it is not needed, '
+                "add the path to `tmpfs`"
+            )
+
+
+def _unmounted_volumes(plan: Plan, ground: Ground) -> Iterator[str]:
+    """Yield where a changed workload no longer mounts one of its image volumes."""
+    changed = {each.workload for each in plan.changes if each.node}
+    for name in sorted(changed & ground.old_image_volumes.keys()):
+        new = ground.image_volumes.get(name, ())
+        if paths := [
+            each for each in ground.old_image_volumes[name] if each not in new
+        ]:
+            yield (
+                f"{name}: the data in {few(paths)} (a VOLUME of its previous image) is "
+                "no longer mounted. It stays in `edgectl volumes`; to keep using it, "
+                "put the name shown there into `volumes`"
+            )
 
 
 def _unread(plan: Plan, ground: Ground) -> Iterator[str]:

@@ -69,6 +69,8 @@ class Plan(msgspec.Struct, frozen=True, kw_only=True):
     new_weakenings: tuple[str, ...] = ()
     """Those the version before did not have."""
     notes: tuple[str, ...] = ()
+    warnings: tuple[str, ...] = ()
+    """Sentences about data that a new container will not have."""
     secrets: tuple[str, ...] = ()
     """Sentences about secrets that stand in the way."""
     prospects: tuple[str, ...] = ()

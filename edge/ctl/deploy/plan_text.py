@@ -32,6 +32,7 @@ PLAN_FIELDS = (
     "hopeless",
     "weakenings",
     "notes",
+    "warnings",
     "secrets",
     "prospects",
     "voters",
@@ -49,6 +50,7 @@ def plan(made: Plan) -> str:
     lines += [f"  {each}" for each in calls.sentences(made.calls, made.name)]
     lines += [f"  weaker than usual: {each}" for each in made.weakenings]
     lines += [f"  note: {each}" for each in (*made.notes, *made.call_notes)]
+    lines += [f"  warning: {each}" for each in made.warnings]
     lines += outlook(made)
     return "\n".join(lines)
 

@@ -52,7 +52,8 @@ class Settings:
     """How an image's containers start.
 
     ``command`` is the default process, ``user`` a name or uid (empty: root), ``port``
-    the one it listens on (0: none), ``stop_signal`` such as ``SIGTERM``.
+    the one it listens on (0: none), ``stop_signal`` such as ``SIGTERM``,
+    ``volumes`` the paths it declares as `VOLUME`.
     """
 
     command: tuple[str, ...] = ("/init",)
@@ -60,6 +61,7 @@ class Settings:
     user: str = ""
     port: int = 0
     stop_signal: str = "SIGTERM"
+    volumes: tuple[str, ...] = ()
 
 
 class Layer(NamedTuple):
@@ -142,6 +144,9 @@ def _config(layers: tuple[Layer, ...], settings: Settings) -> dict[str, object]:
     port: dict[str, object] = {}
     if settings.port:
         port = {"ExposedPorts": {f"{settings.port}/tcp": {}}}
+    volumes: dict[str, object] = {}
+    if settings.volumes:
+        volumes = {"Volumes": {path: {} for path in settings.volumes}}
     return {
         "architecture": ARCHITECTURES.get(machine, machine),
         "os": "linux",
@@ -151,6 +156,7 @@ def _config(layers: tuple[Layer, ...], settings: Settings) -> dict[str, object]:
             "StopSignal": settings.stop_signal,
             "User": settings.user,
             **port,
+            **volumes,
         },
         "rootfs": {"type": "layers", "diff_ids": [part.content for part in layers]},
     }

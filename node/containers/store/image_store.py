@@ -25,6 +25,7 @@ class ImageStore:
         """Know none yet."""
         self._api = api
         self._seen: set[str] = set()
+        self._volume_paths: dict[str, tuple[str, ...]] = {}
 
     def has(self, image_id: str) -> bool:
         """Return whether an image is here, as far as is known."""
@@ -72,6 +73,14 @@ class ImageStore:
         config = shown.get("Config") or {}
         return list(config.get("Entrypoint") or ()), list(config.get("Cmd") or ())
 
+    def volume_paths(self, image_id: str) -> tuple[str, ...]:
+        """Return the `VOLUME` paths that an image declares; Podman is asked once."""
+        if (paths := self._volume_paths.get(image_id)) is None:
+            shown = self._api.call(Call("GET", f"/images/{bare(image_id)}/json")).json()
+            paths = tuple((shown.get("Config") or {}).get("Volumes") or ())
+            self._volume_paths[image_id] = paths
+        return paths
+
     def discard(self, image_id: str, repositories: frozenset[str]) -> bool:
         """Take an image's names away but for one, then remove it by its ID.
 
@@ -83,6 +92,7 @@ class ImageStore:
         if not known <= repositories:
             return False
         self._seen.discard(image_id)
+        self._volume_paths.pop(image_id, None)
         for path in (*map(quote, names[1:]), bare(image_id)):
             request = Call("DELETE", f"/images/{path}")
             self._api.call(request, missing_is_fine=True)

@@ -15,12 +15,12 @@ from edge.errors import ConfigError, EdgeError
 from edge.remote.bodies import OfVolume
 from node.containers import container_spec, podman_api
 from node.containers.podman_api import NOT_FOUND, UNLISTED, Call, PodmanApi, Reply
+from node.containers.stored_volumes import Inventory
+from node.containers.volume_store import EMPTY_IMAGE, VolumeStore
 from node.remote import call as calls
 from node.remote.call import Place
 
 LABEL = "tutti.carrier"
-EMPTY = "localhost/tutti-empty:1"
-"""An image without a file: that of a deleted deployment may be gone."""
 WAITING = "/.tutti-cp"
 """A folder of a carrier's own, which goes with it."""
 
@@ -29,16 +29,27 @@ class Carrier(msgspec.Struct, frozen=True, kw_only=True):
     """What it is made of."""
 
     name: str
-    image: str = EMPTY
+    image: str = EMPTY_IMAGE
+    """By default one without a file: that of a deleted deployment may be gone."""
     user: str = ""
     """Who owns what is copied in."""
     folder: str = "/volume"
     """Where it has the volume."""
 
 
-def name(volume: OfVolume) -> str:
+def store(place: Place) -> VolumeStore:
+    """Return the volumes of this device."""
+    return VolumeStore(PodmanApi(place.podman))
+
+
+async def inventory(place: Place) -> Inventory:
+    """Return the volumes that Podman has now."""
+    return await podman_api.call(store(place).inventory)
+
+
+async def name(place: Place, volume: OfVolume) -> str:
     """Return what Podman calls a volume."""
-    return container_spec.volume_name(volume.deployment, volume.volume)
+    return (await inventory(place)).data_name(volume.deployment, volume.volume)
 
 
 async def ask(place: Place, request: Call, *, missing_is_fine: bool = False) -> Reply:
@@ -52,6 +63,7 @@ async def carrying(place: Place, volume: OfVolume) -> AsyncIterator[Carrier]:
     """Have a carrier of a volume while a block lasts."""
     await sweep(place)
     made = await _fitting(place, volume)
+    mount = {"Name": await name(place, volume), "Dest": made.folder}
     spec = {
         "name": made.name,
         "image": made.image,
@@ -60,7 +72,7 @@ async def carrying(place: Place, volume: OfVolume) -> AsyncIterator[Carrier]:
         "labels": {LABEL: place.host.fleet},
         "netns": {"nsmode": "none"},
         "image_volume_mode": "ignore",
-        "volumes": [{"Name": name(volume), "Dest": made.folder}, {"Dest": WAITING}],
+        "volumes": [mount, {"Dest": WAITING}],
     }
     place.carriers.add(made.name)
     try:
@@ -84,7 +96,7 @@ async def sweep(place: Place) -> None:
 
 async def folder(place: Place, volume: OfVolume) -> Path | None:
     """Return where the device keeps a volume, None where it has none."""
-    request = Call("GET", f"/volumes/{name(volume)}/json")
+    request = Call("GET", f"/volumes/{await name(place, volume)}/json")
     found = await ask(place, request, missing_is_fine=True)
     return None if found.status == NOT_FOUND else Path(found.json()["Mountpoint"])
 
@@ -106,9 +118,7 @@ async def _fitting(place: Place, volume: OfVolume) -> Carrier:
             return Carrier(name=called, image=image, user=work.user, folder=at)
     if owner is None:
         raise ConfigError(f"cannot find {volume.title}; see `edgectl volumes`")
-    if not await _has(place, EMPTY):
-        nothing = container_spec.END_OF_ARCHIVE
-        await ask(place, Call("POST", "/images/import", {"reference": EMPTY}, nothing))
+    await podman_api.call(store(place).import_empty_image)
     return Carrier(name=called, user=f"{owner.st_uid}:{owner.st_gid}")
 
 
@@ -118,6 +128,15 @@ async def _has(place: Place, image: str) -> bool:
 
 
 async def _remove(place: Place, carrier: str) -> None:
-    query = {"force": "true", "volumes": "true"}  # those without a name
+    """Remove a carrier and its `WAITING` volume.
+
+    Podman's option to remove anonymous volumes would take an adopted one as well.
+    """
+    path, mounts = f"/containers/{carrier}", []
+    with suppress(EdgeError):  # one that a power cut damaged is removed anyway
+        mounts = (await ask(place, Call("GET", f"{path}/json"))).json()["Mounts"]
     with suppress(EdgeError):  # the next sweep tries again
-        await ask(place, Call("DELETE", f"/containers/{carrier}", query))
+        await ask(place, Call("DELETE", path, {"force": "true"}))
+        for each in mounts:
+            if each["Destination"] == WAITING:
+                await ask(place, Call("DELETE", f"/volumes/{each['Name']}"))

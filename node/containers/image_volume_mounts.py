@@ -1,0 +1,272 @@
+"""Keeps the data in an image's `VOLUME` paths while containers come and go.
+
+Podman would give each container anonymous volumes there. Containers of services get the
+slot's image volumes instead (`node.containers.stored_volumes`). Anonymous volumes of
+containers that an older release created are adopted in place. Jobs and functions keep
+anonymous volumes, which are removed with their container.
+
+Calls block, as in `podman_api`.
+"""
+
+from collections.abc import Collection, Iterator, Mapping
+from contextlib import contextmanager, suppress
+from threading import Lock
+from typing import Any
+
+import msgspec
+from msgspec import Struct
+from msgspec.structs import replace
+
+from edge import image_volumes
+from edge.errors import RuntimeFailure
+from node.containers import container_spec, podman_api, stored_volumes, volume_store
+from node.containers.container_spec import FLEET_LABEL, SLOT_LABEL
+from node.containers.podman_api import NOT_FOUND, Call, PodmanApi
+from node.containers.replica import Container, Replica
+from node.containers.stored_volumes import Sibling
+from node.containers.volume_store import VolumeStore
+
+NEVER = "0001-"
+"""How Podman's start time begins for a container that was never started. Its state does
+not show that: after a power cut, a container that ran is "created" again."""
+
+
+class _Inspected(Struct, frozen=True, kw_only=True):
+    """What an inspection shows of one of our containers."""
+
+    slot: str
+    version: int
+    is_running: bool
+    volumes: Mapping[str, str]
+    """Path → Podman's name, of image volumes and anonymous volumes."""
+    is_disposable: bool
+    """Whether its anonymous volumes may go with it: it is a run, or wrote nothing."""
+
+
+class ImageVolumeMounts:
+    """The image volumes of one fleet's containers on this device."""
+
+    def __init__(self, api: PodmanApi, fleet: str) -> None:
+        """Nothing is asked before the first call."""
+        self._api = api
+        self._fleet = fleet
+        self._store = VolumeStore(api)
+        self._locks: dict[str, Lock] = {}
+        """By slot: both copies of a blue-green slot can change at the same time."""
+        self._mounted: dict[str, tuple[str, ...]] = {}
+        """Container ID → its image volumes, once all of them are adopted."""
+
+    def only(self, containers: Collection[str]) -> None:
+        """Forget all containers but these."""
+        self._mounted = {k: v for k, v in self._mounted.items() if k in containers}
+
+    def observe(self, container: Container) -> Container:
+        """Return a container with its image volumes, and adopt its anonymous ones."""
+        if container.id in self._mounted:
+            return replace(container, volumes=self._mounted[container.id])
+        inspected = self._inspect(container.id)
+        if inspected is None:
+            return container
+        mounted = tuple(sorted(inspected.volumes.values()))
+        with suppress(RuntimeFailure):  # a full disk must not stop all observation
+            if inspected.is_disposable and self._unadopted(inspected):
+                # An older release prepared it; started, it would hide the slot's data.
+                return replace(container, spec="")
+            lock = self._lock(inspected.slot)
+            if lock.acquire(blocking=False):  # otherwise the next look adopts them
+                try:
+                    self._adopt(inspected)
+                finally:
+                    lock.release()
+                self._mounted[container.id] = mounted
+        return replace(container, volumes=mounted)
+
+    @contextmanager
+    def creating(
+        self,
+        spec: Mapping[str, Any],
+        replica: Replica,
+        declared: Collection[str],
+        replaces: Collection[Container],
+    ) -> Iterator[Mapping[str, Any]]:
+        """Yield ``spec`` with image volumes; the caller creates the container.
+
+        ``declared`` are the image's `VOLUME` paths, ``replaces`` the containers that
+        are stopped or removed before the new one starts.
+        """
+        named = [self._resolve(each, replica) for each in spec["volumes"]]
+        taken = {each["Destination"] for each in spec["mounts"]}
+        uncovered = image_volumes.uncovered(replica.workload, declared)
+        paths = [each for each in uncovered if each not in taken]
+        if declared and not (replica.workload.run or replica.workload.disk):
+            # Podman would not see that "data" is "/data", and mount its own on top.
+            spec = {**spec, "image_volume_mode": "ignore"}
+        if not paths:
+            yield {**spec, "volumes": named}
+            return
+        with self._lock(replica.slot):
+            siblings = self._siblings(replica.slot, replaces)
+            inventory = self._store.inventory()
+            volumes = [
+                stored_volumes.choose(
+                    replica, inventory.of_slot(replica.slot, path), siblings
+                )
+                or self._store.create(replica.slot, path, replica.version)
+                for path in paths
+            ]
+            if not replica.is_elder and all(each.is_replaced for each in siblings):
+                for volume in volumes:
+                    self._store.make_current(volume)
+            mounts = [
+                {"Name": e.data, "Dest": e.path, "Options": ["rw"]} for e in volumes
+            ]
+            try:
+                yield {**spec, "volumes": [*named, *mounts]}
+            except Exception:
+                self._remove_empty(replica.slot)
+                raise
+
+    @contextmanager
+    def removing(self, container: str) -> Iterator[bool]:
+        """Yield whether a container's anonymous volumes may go; the caller removes it.
+
+        Raises, before anything is removed, if its data cannot be adopted.
+        """
+        inspected = self._inspect(container)
+        if inspected is None or not inspected.volumes:
+            yield False
+            return
+        with self._lock(inspected.slot):
+            if inspected.is_disposable:
+                anonymous = filter(
+                    stored_volumes.is_anonymous, inspected.volumes.values()
+                )
+                yield {*anonymous} == {*self._unadopted(inspected).values()}
+            else:
+                self._adopt(inspected)
+                self._remember_last(inspected)
+                yield False
+            self._remove_empty(inspected.slot)
+
+    def _remember_last(self, container: _Inspected) -> None:
+        """Make the volumes of a slot's last container the ones its next one gets."""
+        if len(self._containers(container.slot)) > 1:
+            return
+        for volume in self._store.inventory().of_slot(container.slot):
+            if container.volumes.get(volume.path) == volume.data:
+                self._store.make_current(volume)
+
+    def _remove_empty(self, slot: str) -> None:
+        """Remove the slot's volumes that have no files and that nothing mounts.
+
+        An empty current volume stays if the next container would get stale data.
+        """
+        with suppress(RuntimeFailure):  # the next removal tries again
+            inventory = self._store.inventory()
+            volumes = inventory.of_slot(slot)
+            empty = [
+                each
+                for each in volumes
+                if volume_store.has_no_files(inventory.podman[each.data].mountpoint)
+            ]
+            has_containers = bool(empty and self._containers(slot))
+            for volume in empty:
+                *older, current = inventory.of_slot(slot, volume.path)
+                hides_data = volume == current and not {*older} <= {*empty}
+                if has_containers or not hides_data:
+                    with suppress(RuntimeFailure):  # Podman refuses a mounted one
+                        self._store.remove(volume.deployment, volume.name)
+
+    def _adopt(self, container: _Inspected) -> None:
+        if not container.is_disposable:
+            for path, anonymous in self._unadopted(container).items():
+                self._store.adopt(container.slot, path, container.version, anonymous)
+
+    def _unadopted(self, container: _Inspected) -> dict[str, str]:
+        """Return path → name of a container's anonymous volumes without a record."""
+        mounted = container.volumes.items()
+        anonymous = {k: v for k, v in mounted if stored_volumes.is_anonymous(v)}
+        adopted = self._store.inventory().image_volumes if anonymous else {}
+        return {path: name for path, name in anonymous.items() if name not in adopted}
+
+    def _resolve(self, mount: dict[str, Any], replica: Replica) -> dict[str, Any]:
+        """Return the mount of a named volume; a manifest may name an adopted one."""
+        if not stored_volumes.is_generated(mount["Name"]):
+            return mount
+        volume = mount["Name"].partition("_")[2]
+        data = self._store.inventory().data_name(replica.deployment, volume)
+        return mount | {"Name": data}
+
+    def _siblings(self, slot: str, replaces: Collection[Container]) -> list[Sibling]:
+        """Return the slot's containers, with their anonymous volumes adopted."""
+        replaced = {each.id for each in replaces}
+        siblings = {
+            each.id: Sibling(
+                version=each.version,
+                volumes=frozenset(each.volumes),
+                is_running=each.is_running,
+                is_replaced=True,
+            )
+            for each in replaces  # some are gone by now
+        }
+        for container in self._containers(slot):
+            if inspected := self._inspect(container):
+                self._adopt(inspected)
+                siblings[container] = Sibling(
+                    version=inspected.version,
+                    volumes=frozenset(inspected.volumes.values()),
+                    is_running=inspected.is_running,
+                    is_replaced=container in replaced,
+                )
+            elif container not in replaced:
+                problem = f"cannot inspect container {container[:12]} of {slot}"
+                raise RuntimeFailure(f"{problem}: it may be using the same volumes")
+        return list(siblings.values())
+
+    def _containers(self, slot: str) -> list[str]:
+        """Return the IDs of a slot's containers, oldest first."""
+        filters = msgspec.json.decode(podman_api.CONTAINERS.query["filters"])
+        filters["label"] = [f"{FLEET_LABEL}={self._fleet}", f"{SLOT_LABEL}={slot}"]
+        query = {"all": "true", "filters": msgspec.json.encode(filters).decode()}
+        listed = self._api.call(Call("GET", "/containers/json", query)).json() or ()
+        ours = [e for e in listed if e["Labels"].get(SLOT_LABEL) == slot]
+        return [each["Id"] for each in sorted(ours, key=lambda each: each["Created"])]
+
+    def _inspect(self, container: str) -> _Inspected | None:
+        """Return None for a container that is gone, damaged or not ours."""
+        request = Call("GET", f"/containers/{container}/json")
+        try:
+            answer = self._api.call(request, missing_is_fine=True)
+        except RuntimeFailure:  # a damaged container must still be removable
+            return None
+        shown = {} if answer.status == NOT_FOUND else answer.json()
+        labels = (shown.get("Config") or {}).get("Labels") or {}
+        identity = container_spec.read_labels(labels, self._fleet)
+        if identity is None:
+            return None
+        mounts = [
+            each
+            for each in shown.get("Mounts") or ()
+            if each["Type"] == "volume"
+            and (
+                stored_volumes.is_anonymous(each["Name"])
+                or stored_volumes.is_generated(each["Name"])
+            )
+        ]
+        is_unused = shown["State"]["StartedAt"].startswith(NEVER) and all(
+            volume_store.has_no_files(each["Source"])
+            for each in mounts
+            if stored_volumes.is_anonymous(each["Name"])
+        )
+        return _Inspected(
+            slot=identity.slot,
+            version=identity.version,
+            is_running=shown["State"]["Running"],
+            volumes={
+                image_volumes.normalize(e["Destination"]): e["Name"] for e in mounts
+            },
+            is_disposable=is_unused or container_spec.read_attempt(labels) is not None,
+        )
+
+    def _lock(self, slot: str) -> Lock:
+        return self._locks.setdefault(slot, Lock())
