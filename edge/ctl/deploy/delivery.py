@@ -95,6 +95,8 @@ def _remark(draft: Draft) -> None:
         terminal.tell(f"  {each}")
     for each in draft.plan.call_notes:
         terminal.tell(f"  note: {each}")
+    for each in draft.plan.warnings:
+        terminal.tell(f"  warning: {each}")
     for each in draft.plan.new_weakenings:
         terminal.tell(f"  weaker than usual: {each}")
 
