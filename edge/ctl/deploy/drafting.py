@@ -188,12 +188,7 @@ def _planned(
         ids={NodeName(row.name): row.id for row in rows.nodes},
     )
     foreseen = ballot.foresee(opened, outlook, rows.voters)
-    missing = [f"secret {name} was never set" for name in made.missing]
-    said = {
-        "secrets": (*missing, *made.notes),
-        "voters": foreseen.voters,
-        "prospects": foreseen.prospects,
-    }
+    said = {"voters": foreseen.voters, "prospects": foreseen.prospects}
     older = old_versions.running(opened, before, rows.replicas) if is_new else ()
     ground = Ground(
         before=before,
@@ -211,12 +206,16 @@ def _planned(
     return Draft(
         deployment=deployment,
         before=before,
-        plan=msgspec.structs.replace(found, **said),
+        plan=msgspec.structs.replace(found, secrets=_secret_notes(made), **said),
         handout=made,
         ground=ground,
         voters=foreseen.documents,
         is_compose=content.is_compose,
     )
+
+
+def _secret_notes(made: Handout) -> tuple[str, ...]:
+    return (*(f"secret {name} was never set" for name in made.missing), *made.notes)
 
 
 def _image_volumes(
