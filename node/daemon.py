@@ -18,8 +18,9 @@ from typing import Any
 from msgspec import Struct, field, structs
 
 from edge.errors import EdgeError, StoreError
-from edge.model import ReplicaStatus
+from edge.model import ReplicaStatus, VolumeStatus
 from edge.names import Slot
+from edge.placement import volumes
 from edge.services import firewalls
 from node import status
 from node.containers import private, processes
@@ -27,6 +28,7 @@ from node.containers.container_spec import Host
 from node.containers.logs.log_config import Folders
 from node.containers.podman_runtime import PodmanRuntime
 from node.desired.agent import Agent
+from node.desired.volume_inventory import VolumeInventory
 from node.desired.wakeup import Bell
 from node.device import devfs, engine, facts, journal, nft, systemd
 from node.device.device import Device
@@ -112,6 +114,9 @@ class _Daemon:
         own = private.of(settings)
         self.agent.intake.private = own.refusal
         self.runtime = PodmanRuntime(settings.podman, self.host, own)
+        self.volumes = VolumeInventory(
+            settings.state, self.runtime.volumes, self._forget_jobs_that_filled
+        )
         self.traffic = Traffic(self.agent, self.runtime, self.bell.traffic)
         self.neighbourhood = Neighbourhood(
             agent=self.agent,
@@ -301,6 +306,7 @@ class _Daemon:
     async def _send_report(self) -> bool:
         if not self._count_start():
             return False
+        stored = await self._read_volumes()
         self._look_at_device()
         report = self.agent.report(
             counter=(self.counters.boot, self.counters.next()),
@@ -309,7 +315,27 @@ class _Daemon:
             replicas=self._statuses(),
             neighbours=self.neighbourhood.site.neighbours(),
         )
-        return await self.link.send_report(report)
+        return await self.link.send_report(structs.replace(report, volumes=stored))
+
+    async def _read_volumes(self) -> tuple[VolumeStatus, ...] | None:
+        here = self.agent.here
+        return await self.volumes.read(
+            self.agent.ledger.deployments,
+            self.agent.places,
+            activity=({each.id for each in here.containers}, here.statuses),
+            now=boot_time(),
+        )
+
+    def _report_volumes(self) -> None:
+        self.volumes.invalidate()
+        self.told.set()
+
+    def _forget_jobs_that_filled(self, removed: VolumeStatus) -> None:
+        """Have one-time jobs run again here: the volume that they filled is gone."""
+        deployment = self.agent.ledger.deployments.get(removed.deployment)
+        workloads = deployment.workloads if deployment else ()
+        for job in volumes.filling_jobs(workloads, removed.volume):
+            self.work.runs.forget(removed.deployment, job)
 
     def _look_at_device(self) -> None:
         """Read its facts anew, later if containers are being changed just now.
@@ -413,6 +439,7 @@ class _Daemon:
             status=self._status,
             traffic=self.traffic,
             runs=lambda: self.work.runs,
+            on_volumes_changed=self._report_volumes,
             clock=boot_time,
         )
 

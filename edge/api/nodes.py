@@ -8,7 +8,7 @@ from typing import Annotated
 
 from msgspec import Meta, Struct
 
-from edge.model import Facts, Port
+from edge.model import Facts, Port, VolumeStatus
 from edge.names import Counter
 
 STATES = (
@@ -37,6 +37,10 @@ class FactsRow(Facts, frozen=True, forbid_unknown_fields=False):
     """What a device is, as it says itself."""
 
     ports: Annotated[tuple[PortRow, ...], Meta(max_length=1024)] = ()
+
+
+class VolumeStatusRow(VolumeStatus, frozen=True, forbid_unknown_fields=False):
+    """A volume on a device; ``slot`` is the replica that used it last."""
 
 
 class NodeRow(Struct, frozen=True, kw_only=True, gc=False):
@@ -98,6 +102,14 @@ class NodeRow(Struct, frozen=True, kw_only=True, gc=False):
     firewall: Annotated[
         str, Meta(description="which one cuts its containers off, empty for none")
     ] = ""
+    volumes: Annotated[
+        tuple[VolumeStatusRow, ...] | None,
+        Meta(description="the volumes it has, null if it does not report them"),
+    ] = None
+    former_slots: Annotated[
+        tuple[str, ...] | None,
+        Meta(description="replicas that ran there last and are assigned nowhere now"),
+    ] = None
 
 
 class Nodes(Struct, frozen=True, kw_only=True):

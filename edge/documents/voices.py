@@ -22,6 +22,8 @@ PLAN_MEMBERS_FIRST = 100
 """Devices that the first release reads in a plan; more take schema 2."""
 PLAN_MEMBERS_MAX = 250
 DOORS_MAX = 256
+VOLUMES_MAX = 512
+"""Volumes in one report."""
 
 NUMBER_MAX = 65_535
 """Of a device: two bytes of the addresses that its neighbours know."""
@@ -73,6 +75,12 @@ class Report(Document, frozen=True, tag="report"):
     """Versions that are bad here, until something newer has proved itself."""
     passed_on: Annotated[bool, Since(6)] = False
     """Whether a neighbour passes it on to the hub."""
+    volumes: Annotated[
+        Annotated[tuple[model.VolumeStatus, ...], Meta(max_length=VOLUMES_MAX)] | None,
+        Since(10),
+    ] = None
+    """None if the device cannot list them. Every reader of schema 10 skips unknown
+    fields of a report, so this one needs no number of its own."""
 
     @property
     def stream(self) -> str:

@@ -34,6 +34,7 @@ KINDS: Mapping[str, Kind] = {
     "connected": Kind("hub", "It reached its broker, and publishes everything again."),
     "cut": Kind("hub", "A device told more events than are kept."),
     "damaged": Kind("both", "Something on the disk was not as it was written."),
+    "data-left-behind": Kind("hub", "A replica moved, and its volumes did not."),
     "dead": Kind("device", "A neighbour is gone: nothing else explains its silence."),
     "disconnected": Kind("hub", "It lost its broker."),
     "doubted": Kind("hub", "A device did not hand in what it says it holds."),

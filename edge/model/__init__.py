@@ -392,6 +392,17 @@ class ReplicaStatus(Value, frozen=True):
     job: Annotated[JobStatus | None, Since(9)] = None
 
 
+class VolumeStatus(Value, frozen=True):
+    """One volume that exists on a device."""
+
+    deployment: Name
+    volume: Name
+    slot: Short = ""
+    """The replica that used it last, "" if that is unknown."""
+    from_image: bool = False
+    """Whether an image's ``VOLUME`` created it; then it belongs to ``slot`` alone."""
+
+
 class Facts(Value, frozen=True):
     """What a device is, as it says itself; never selects secrets."""
 

@@ -4,20 +4,24 @@
 2. What is in its place stays, as long as the filters let it; what was not changed
    comes first, so a new version never pushes out a stranger.
 3. `every` workloads take their devices, then sites theirs, then replicas spread over
-   the rest.
-4. What found no place is explained, against the fleet as it is after all that.
+   the rest. A replica that has data somewhere goes there (`edge.placement.locality`).
+   With ``failover = "none"`` it goes nowhere else, and a drain does not move it.
+4. Jobs that share a volume with a service are placed last, beside that service.
+5. What found no place is explained, against the fleet as it is after all that.
 
 Running it again on its own answer changes nothing, and neither does a new device.
 """
 
 from collections import Counter
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from typing import assert_never
 
 import msgspec
+from msgspec.structs import replace
 
 from edge.documents import schemas
 from edge.legible import few
+from edge.model import Workload
 from edge.names import (
     NodeName,
     Slot,
@@ -27,8 +31,9 @@ from edge.names import (
     site_slot,
     workload_of,
 )
-from edge.placement import filters, slot_kinds, together
+from edge.placement import filters, locality, slot_kinds, together, volumes
 from edge.placement.filters import Ask
+from edge.placement.locality import VolumeIndex
 from edge.placement.spread import spread
 from edge.placement.together import Request
 from edge.placement.views import Held, Load, NodeView
@@ -39,6 +44,8 @@ class Unplaced(msgspec.Struct, frozen=True, kw_only=True):
 
     slot: Slot
     reasons: Mapping[NodeName, str]
+    waits_for: NodeName | None = None
+    """The device that has its data, if that device is only unavailable for now."""
 
 
 class Unmatched(msgspec.Struct, frozen=True, kw_only=True):
@@ -70,6 +77,15 @@ class _Group(msgspec.Struct, frozen=True, kw_only=True):
 
     ask: Ask
     slots: Mapping[Slot, Nodes]
+    sharers: tuple[Workload, ...] = ()
+    """Other workloads of its deployment that mount one of its named volumes."""
+
+    @property
+    def is_follower(self) -> bool:
+        """Return whether it is a job that has to run beside a service."""
+        job = self.ask.workload
+        services = volumes.followed_services(self.sharers, job)
+        return bool(services) and not slot_kinds.is_bound(job)
 
     @property
     def order(self) -> int:
@@ -83,7 +99,18 @@ class _Fleet(msgspec.Struct, frozen=True, kw_only=True):
     nodes: Mapping[NodeName, NodeView]
     loads: Mapping[NodeName, Load]
     current: Mapping[Slot, Held]
+    data: VolumeIndex
+    groups: Mapping[tuple[str, str], _Group]
+    """By deployment and workload."""
     places: dict[Slot, NodeName] = msgspec.field(default_factory=dict)
+    blocked: dict[Slot, Unplaced] = msgspec.field(default_factory=dict)
+    """Slots that cannot run on the device that has their data, nor anywhere else."""
+
+    def hosts(self, deployment: str, workloads: Iterable[Workload]) -> set[NodeName]:
+        """Return the devices on which these workloads are placed so far."""
+        groups = (self.groups[deployment, each.name] for each in workloads)
+        slots = (slot for group in groups for slot in group.slots)
+        return {self.places[slot] for slot in slots if slot in self.places}
 
     def place(self, slot: Slot, ask: Ask, name: NodeName) -> None:
         self.loads[name].add(slot, ask.workload)
@@ -125,13 +152,19 @@ def assign(
     """
     by_name = {node.name: node for node in sorted(nodes, key=lambda node: node.name)}
     loads = {name: Load() for name in by_name}
-    fleet = _Fleet(nodes=by_name, loads=loads, current=current)
     asked = sorted(requests, key=lambda request: request.name)
     groups = list(_groups(asked, by_name))
-    _leave_others(fleet, {request.name for request in asked})
-    _keep(fleet, groups)
-    for group in sorted(groups, key=lambda group: group.order):
-        _fill(fleet, group)
+    names = {each.name: {one.name for one in each.workloads} for each in asked}
+    fleet = _Fleet(
+        nodes=by_name,
+        loads=loads,
+        current=current,
+        data=VolumeIndex(by_name, current, names),
+        groups={(e.ask.deployment, e.ask.workload.name): e for e in groups},
+    )
+    _leave_others(fleet, set(names))
+    _place(fleet, [group for group in groups if not group.is_follower])
+    _place_followers(fleet, [group for group in groups if group.is_follower])
     return Placement(
         places=dict(sorted(fleet.places.items())),
         unplaced=tuple(one for group in groups for one in _unplaced(fleet, group)),
@@ -154,7 +187,16 @@ def _groups(
         for workload in sorted(request.workloads, key=lambda workload: workload.name):
             if together.company(request, workload)[:1] == (workload,):
                 ask = together.ask(request, workload, needs)
-                yield _Group(ask=ask, slots=_slots(ask, nodes))
+                sharers = _sharers(request, workload)
+                yield _Group(ask=ask, slots=_slots(ask, nodes), sharers=sharers)
+
+
+def _sharers(request: Request, workload: Workload) -> tuple[Workload, ...]:
+    mounted = volumes.named(workload)
+    if request.together or not mounted:
+        return ()
+    others = (each for each in request.workloads if each is not workload)
+    return tuple(each for each in others if mounted & volumes.named(each))
 
 
 def _slots(ask: Ask, nodes: Nodes) -> Mapping[Slot, Nodes]:
@@ -207,6 +249,39 @@ def _leave_others(fleet: _Fleet, asked: set[str]) -> None:
             fleet.loads[held.node].add(slot, held.workload)
 
 
+def _place(fleet: _Fleet, groups: list[_Group]) -> None:
+    _keep(fleet, groups)
+    for group in sorted(groups, key=lambda group: group.order):
+        _fill(fleet, group)
+
+
+def _place_followers(fleet: _Fleet, groups: list[_Group]) -> None:
+    """Place jobs beside their services; by their data where no service is placed."""
+    for group in groups:
+        ask = group.ask
+        services = volumes.followed_services(group.sharers, ask.workload)
+        hosts = fleet.hosts(ask.deployment, services)
+        beside = {
+            slot: near
+            for slot, nodes in group.slots.items()
+            if (near := {name: nodes[name] for name in sorted(hosts) if name in nodes})
+        }
+        alone = {s: nodes for s, nodes in group.slots.items() if s not in beside}
+        tied = _Group(ask=_tied(ask), slots=beside)
+        _keep(fleet, [tied])
+        names = few(each.name for each in services)
+        for slot in [slot for slot in beside if slot not in fleet.places]:
+            here = [fleet.places[each] for each in beside if each in fleet.places]
+            fleet.settle(ask, spread(tied.ask, [slot], beside[slot], fleet.loads, here))
+            if slot not in fleet.places:
+                reasons = {
+                    name: f"it shares a volume with {names} there, but {why}"
+                    for name, why in _reasons(fleet, tied.ask, beside[slot]).items()
+                }
+                fleet.blocked[slot] = Unplaced(slot=slot, reasons=reasons)
+        _place(fleet, [replace(group, slots=alone)])
+
+
 def _keep(fleet: _Fleet, groups: list[_Group]) -> None:
     """Leave in place what may stay, changed replicas last."""
     staying = [
@@ -217,8 +292,27 @@ def _keep(fleet: _Fleet, groups: list[_Group]) -> None:
         for ask in [_stay(fleet, group.ask, slot, name)]
     ]
     for _, slot, name, ask in sorted(staying, key=lambda each: each[:2]):
-        if not fleet.reason(ask, name):
+        if fleet.nodes[name].scheduling == "drained" and _holds_data(fleet, ask, slot):
+            ask = _tied(ask)  # noqa: PLW2901 - the same question, with one more fact
+        target = locality.requested_move(ask, slot)
+        is_moved = target not in {None, name} and target in fleet.nodes
+        if not is_moved and not fleet.reason(ask, name):
             fleet.place(slot, ask, name)
+
+
+def _holds_data(fleet: _Fleet, ask: Ask, slot: Slot) -> bool:
+    """Return whether a drain would part a ``failover = "none"`` slot from its data."""
+    if ask.workload.failover != "none" or slot_kinds.is_bound(ask.workload):
+        return False
+    name = fleet.had(slot, ask)
+    if name is None or volumes.is_abandoned(fleet.nodes[name]):
+        return False
+    members = together.slots(ask, slot)
+    return any(volumes.data_on(fleet.nodes[name], s, e.workload) for s, e in members)
+
+
+def _tied(ask: Ask) -> Ask:
+    return replace(ask, is_tied=True, beside=tuple(map(_tied, ask.beside)))
 
 
 def _is_changed(ask: Ask) -> bool:
@@ -231,32 +325,87 @@ def _stay(fleet: _Fleet, ask: Ask, slot: Slot, name: NodeName) -> Ask:
         held = fleet.current.get(slot)
         if held is None or held.node != name:
             return ask
-        return msgspec.structs.replace(ask, was=held.workload)
+        return replace(ask, was=held.workload)
     one, *others = (
-        msgspec.structs.replace(asked, was=was.workload)
+        replace(asked, was=was.workload)
         if (was := fleet.current.get(each)) and was.node == name
         else asked
         for each, asked in together.slots(ask, slot)
     )
-    return msgspec.structs.replace(one, beside=tuple(others))
+    return replace(one, beside=tuple(others))
 
 
 def _fill(fleet: _Fleet, group: _Group) -> None:
     """Find places for the slots of a workload that have none yet."""
     ask, new = group.ask, [slot for slot in group.slots if slot not in fleet.places]
-    if slot_kinds.mark(ask.workload) == ".":
-        here = [fleet.places[slot] for slot in group.slots if slot in fleet.places]
-        found = spread(ask, new, fleet.nodes, fleet.loads, here) if new else {}
-        fleet.settle(ask, found)
+    if not new:
         return
-    for slot in new:
-        nodes = group.slots[slot]
-        if len(nodes) > 1:
-            fleet.settle(ask, spread(ask, [slot], nodes, fleet.loads, ()))
-            continue
-        for name in nodes:
-            if not fleet.reason(ask, name):
-                fleet.place(slot, ask, name)
+    shared = fleet.hosts(ask.deployment, group.sharers)
+    match slot_kinds.mark(ask.workload):
+        case ".":
+            _fill_among(fleet, group, list(group.slots), fleet.nodes, shared)
+        case "~":
+            for slot in new:
+                _fill_among(fleet, group, [slot], group.slots[slot], shared)
+        case _:
+            for slot in new:
+                for name in group.slots[slot]:
+                    if not fleet.reason(ask, name):
+                        fleet.place(slot, ask, name)
+
+
+def _fill_among(
+    fleet: _Fleet,
+    group: _Group,
+    slots: list[Slot],
+    nodes: Nodes,
+    shared: Collection[NodeName],
+) -> None:
+    """Place slots that choose among the same devices: by their data, or spread out."""
+    ask, new = group.ask, [slot for slot in slots if slot not in fleet.places]
+    occupied = {fleet.places[slot] for slot in slots if slot in fleet.places}
+    located = fleet.data.locate(ask, new, nodes, occupied=occupied, shared=shared)
+    for slot, location in located.items():
+        _place_at_data(fleet, ask, slot, location)
+    # Devices on which its jobs can run too come first.
+    for candidates in (_fit_for_jobs(group, nodes), nodes):
+        new = [s for s in new if s not in fleet.places and s not in fleet.blocked]
+        if new and candidates:
+            here = [fleet.places[slot] for slot in slots if slot in fleet.places]
+            here = [name for name in here if name in candidates]
+            fleet.settle(ask, spread(ask, new, candidates, fleet.loads, here))
+
+
+def _place_at_data(
+    fleet: _Fleet, ask: Ask, slot: Slot, location: locality.DataLocation
+) -> None:
+    name, is_fixed = location.node, ask.workload.failover == "none"
+    if location.is_renamed and is_fixed:
+        ask = _tied(ask)
+    why = fleet.reason(ask, name)
+    if why is None:
+        fleet.place(slot, ask, name)
+    elif is_fixed and location.is_required:
+        ask = _stay(fleet, ask, slot, name)
+        why = fleet.reason(_tied(ask) if ask.stays else ask, name) or why
+        is_away = not ask.stays and filters.unavailable(ask, fleet.nodes[name])
+        fleet.blocked[slot] = Unplaced(
+            slot=slot,
+            reasons={name: why if is_away else f"its data is there, but {why}"},
+            waits_for=name if is_away else None,
+        )
+
+
+def _fit_for_jobs(group: _Group, nodes: Nodes) -> Nodes:
+    """Return the devices allowed for the jobs that follow a service, if it has any."""
+    jobs = [each for each in group.sharers if each.run and not group.ask.workload.run]
+    return {
+        name: node
+        for name, node in (nodes.items() if jobs else ())
+        if not any(
+            filters.eligible(e, site=node.site, labels=node.labels) for e in jobs
+        )
+    }
 
 
 def _unplaced(fleet: _Fleet, group: _Group) -> Iterator[Unplaced]:
@@ -272,7 +421,8 @@ def _unplaced(fleet: _Fleet, group: _Group) -> Iterator[Unplaced]:
             ask = _stay(fleet, ask, slot, *names)
         reasons = shared if is_shared else _reasons(fleet, ask, names)
         for each, _ in together.slots(ask, slot):
-            yield Unplaced(slot=each, reasons=reasons)
+            blocked = fleet.blocked.get(slot) or Unplaced(slot=slot, reasons=reasons)
+            yield replace(blocked, slot=each)
 
 
 def _reasons(
@@ -319,6 +469,12 @@ def held(
 def explain(failure: Unplaced | Unmatched) -> str:
     """Return why there is no place, as a sentence: reasons first, then devices."""
     match failure:
+        case Unplaced(waits_for=str(node)):
+            state = failure.reasons[NodeName(node)]
+            return (
+                f"{failure.slot} waits for {node}, which has its data ({state}); to"
+                f" start it elsewhere without that, drain {node} with --leave-data"
+            )
         case Unplaced():
             subject = failure.slot
         case Unmatched():

@@ -47,6 +47,8 @@ class Ask(msgspec.Struct, frozen=True, kw_only=True):
     """Other replicas that have to be on the same device."""
     copy: int = 0
     """The number of this one, where several are to be on one device."""
+    is_tied: bool = False
+    """Whether its data keeps it on this device, even if that is drained or cordoned."""
 
     @property
     def stays(self) -> bool:
@@ -80,6 +82,12 @@ def reason(ask: Ask, node: NodeView, load: Load) -> str | None:
         if why := test(ask, node, load):
             return why
     return None
+
+
+def unavailable(ask: Ask, node: NodeView) -> str | None:
+    """Return why a device takes no new replica for now, whatever the replica needs."""
+    reasons = (test(ask, node, Load()) for test in (_scheduled, _heard, _works))
+    return next(filter(None, reasons), None)
 
 
 def _reason_for_all(ask: Ask, node: NodeView, load: Load) -> str | None:
@@ -120,6 +128,8 @@ def _understands(ask: Ask, node: NodeView, _load: Load) -> str | None:
 
 
 def _scheduled(ask: Ask, node: NodeView, _load: Load) -> str | None:
+    if ask.is_tied:
+        return None
     if node.scheduling == "drained":
         return "is drained"
     if node.scheduling == "cordoned" and not ask.stays:

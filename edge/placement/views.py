@@ -11,7 +11,7 @@ from typing import Literal
 
 import msgspec
 
-from edge.model import MIB, Facts, Port, Workload
+from edge.model import MIB, Facts, Port, VolumeStatus, Workload
 from edge.names import FACT_PREFIX, NodeName, SiteName, Slot
 from edge.placement import ports
 
@@ -58,6 +58,10 @@ class NodeView(msgspec.Struct, frozen=True, kw_only=True):
     """Secrets sealed to it, as ``deployment/name``."""
     schema: int = 0
     """Which schema number it reads (`edge.documents.schemas`), 0 while unknown."""
+    volumes: tuple[VolumeStatus, ...] | None = None
+    """The volumes it has, None if it does not report them."""
+    former_slots: tuple[Slot, ...] = ()
+    """Replicas that ran here last and are assigned nowhere now."""
 
     @property
     def is_known(self) -> bool:

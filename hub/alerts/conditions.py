@@ -11,6 +11,7 @@ from hub.alerts.situation import Situation
 CONDITIONS: tuple[Callable[[Situation], Iterator[Finding]], ...] = (
     device_conditions.gone,
     device_conditions.unplaced,
+    device_conditions.data_left_behind,
     device_conditions.disks,
     device_conditions.flapping,
     device_conditions.clocks,

@@ -70,6 +70,19 @@ def unplaced(seen: Situation) -> Iterator[Finding]:
         )
 
 
+def data_left_behind(seen: Situation) -> Iterator[Finding]:
+    """Yield volumes whose replica runs on another device, without their data."""
+    for volume in seen.view.left_behind:
+        standing = seen.view.standings.get(volume.node)
+        yield Finding(
+            kind="data-left-behind",
+            subject=volume.name,
+            site=standing.site if standing else "",
+            text=volume.summary,
+            advice=volume.command,
+        )
+
+
 def disks(seen: Situation) -> Iterator[Finding]:
     """Yield devices whose disk fills."""
     for standing in seen.members:

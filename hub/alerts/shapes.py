@@ -18,6 +18,7 @@ Kind = Literal[
     "clock-wrong",
     "rollout-stuck",
     "secret-unsealed",
+    "data-left-behind",
 ]
 """Only grows: programs of others look for these words."""
 

@@ -22,12 +22,28 @@ from edge.api.deployments import (
     UnplacedRow,
     log_row,
 )
-from edge.api.nodes import FactsRow, JobRow, NeighbourRow, NodeRow, Nodes, ReplicaRow
+from edge.api.nodes import (
+    FactsRow,
+    JobRow,
+    NeighbourRow,
+    NodeRow,
+    Nodes,
+    ReplicaRow,
+    VolumeStatusRow,
+)
 from edge.documents import schemas
 from edge.legible import few
 from edge.model import Facts, ReplicaPlace, ReplicaStatus
-from edge.names import Slot, deployment_of, replica_of, slot_order, workload_of
+from edge.names import (
+    NodeName,
+    Slot,
+    deployment_of,
+    replica_of,
+    slot_order,
+    workload_of,
+)
 from edge.placement import Placement, Unmatched, Unplaced
+from edge.placement.left_behind import LeftBehind
 from hub.api import not_taken_over
 from hub.api.not_taken_over import Left
 from hub.fleet.devices import Standing
@@ -87,7 +103,15 @@ def node(view: FleetView, standing: Standing) -> NodeRow:
         joined_at=min(issued, default=0.0),
         schema=standing.schema,
         version=standing.release,
+        volumes=_volumes(standing),
+        former_slots=tuple(view.former_slots.get(standing.name, ())),
     )
+
+
+def _volumes(standing: Standing) -> tuple[VolumeStatusRow, ...] | None:
+    if standing.volumes is None:
+        return None
+    return tuple(VolumeStatusRow(**structs.asdict(each)) for each in standing.volumes)
 
 
 def neighbours(view: FleetView, site: str = "") -> tuple[NeighbourRow, ...]:
@@ -123,12 +147,30 @@ def replicas(view: FleetView, deployment: str = "") -> tuple[ReplicaRow, ...]:
         if not standing.is_revoked
         for row in _on_node(view, standing, prefix, left)
     ]
+    if view.left_behind:
+        rows = _with_left_behind(rows, view.left_behind)
     rows += [
         _nowhere(view, each)
         for each in (*view.placement.unplaced, *view.placement.waiting)
         if deployment in {"", deployment_of(each.slot)}
     ]
     return tuple(sorted(rows, key=lambda row: (slot_order(row.slot), row.node)))
+
+
+def _with_left_behind(
+    rows: Iterable[ReplicaRow], volumes: Iterable[LeftBehind]
+) -> list[ReplicaRow]:
+    """Return the rows, with a reason on each replica that runs without its data."""
+    reasons = {
+        (each.slot, each.runs_on): f"its data was left behind on {each.node}"
+        for each in volumes
+    }
+    return [
+        structs.replace(row, reason="; ".join(filter(None, (row.reason, reason))))
+        if (reason := reasons.get((Slot(row.slot), NodeName(row.node))))
+        else row
+        for row in rows
+    ]
 
 
 def deployment(view: FleetView, name: str) -> Status | None:

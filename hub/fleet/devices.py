@@ -17,8 +17,8 @@ import msgspec
 from msgspec import Struct, field
 
 from edge.documents import Member, Report, Scheduling, schemas
-from edge.model import Facts, Neighbour
-from edge.names import NodeName, SiteName
+from edge.model import Facts, Neighbour, VolumeStatus
+from edge.names import NodeName, SiteName, Slot
 from edge.placement import NodeView, facts_labels
 from edge.trust import Ledger
 
@@ -107,6 +107,11 @@ class Standing(Struct, frozen=True, kw_only=True, gc=False):
     def schema(self) -> int:
         """Return the schema number that the device reads, 0 until it reported."""
         return schemas.read(self.heard.report.schemas) if self.heard else 0
+
+    @property
+    def volumes(self) -> tuple[VolumeStatus, ...] | None:
+        """Return the volumes in its last report, None if it does not report them."""
+        return self.heard.report.volumes if self.heard else None
 
     @property
     def release(self) -> str:
@@ -223,7 +228,9 @@ def sealed(ledger: Ledger) -> dict[str, frozenset[str]]:
     return {device: frozenset(secrets) for device, secrets in found.items()}
 
 
-def view(standing: Standing, secrets: frozenset[str]) -> NodeView:
+def view(
+    standing: Standing, secrets: frozenset[str], former_slots: Iterable[Slot] = ()
+) -> NodeView:
     """Return a member as placement sees it."""
     bare = NodeView(
         name=standing.name,
@@ -234,6 +241,8 @@ def view(standing: Standing, secrets: frozenset[str]) -> NodeView:
         reporting=standing.is_reporting,
         sealed=secrets,
         schema=standing.schema,
+        volumes=standing.volumes,
+        former_slots=tuple(former_slots),
     )
     facts = standing.heard.facts if standing.heard else None
     if facts is None:

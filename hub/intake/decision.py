@@ -5,7 +5,7 @@ gives the same answer; deciding twice in a row gives an empty one. Nothing is de
 for a fleet whose root does not name this hub, and nothing that no operator signed.
 """
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 
 from msgspec import Struct, field
 from msgspec.structs import replace
@@ -13,7 +13,8 @@ from msgspec.structs import replace
 from edge import documents, envelope, placement
 from edge.documents import Assignment, Beacon, Deployment, Document, Report
 from edge.names import NodeName, Slot
-from edge.placement import Placement, sizes
+from edge.placement import Placement, left_behind, sizes
+from edge.placement.left_behind import LeftBehind
 from edge.sealing import SigningKey
 from edge.trust import Ledger
 from hub.fleet import devices
@@ -50,6 +51,9 @@ class Decision(Struct, frozen=True, kw_only=True):
     """Those that were chosen otherwise than before."""
     scales: Scales = field(default_factory=dict)
     """Workloads whose number follows their load."""
+    former_slots: Mapping[NodeName, Sequence[Slot]] = field(default_factory=dict)
+    left_behind: Sequence[LeftBehind] = ()
+    """These two are as in `hub.store.state.FleetView`."""
 
     @property
     def documents(self) -> tuple[Document, ...]:
@@ -90,8 +94,11 @@ def decide(state: State, now: float) -> Decision:
     plan = assignments.plan(desired, known)
     evidence = health_reports.gather(replace(state.proofs, courses=courses))
     scaled, placed = scales.settled(scene.scales, _explained(placed, state, plan))
+    former, left = _stored_data(state, scene, ground, plan)
     return Decision(
         placement=placed,
+        former_slots=former,
+        left_behind=left,
         scales=scaled,
         plan=plan,
         succession=site_plans.plan(_outlook(state, scene.standings, ground, plan), now),
@@ -133,6 +140,8 @@ def apply(state: State, decision: Decision, signed: Iterable[Signed]) -> None:
     state.decides_at = min((at for at in wakes if at is not None), default=None)
     state.scales = decision.scales
     state.placement = decision.placement
+    state.former_slots = decision.former_slots
+    state.left_behind = decision.left_behind
     state.is_handing_over = decision.plan.is_handing_over
 
 
@@ -222,14 +231,32 @@ def _placed(
 
 def _place(state: State, scene: _Scene, ground: Ground) -> Placement:
     sealed = devices.sealed(state.ledger)
-    views = [
-        devices.view(each, sealed.get(each.device, frozenset()))
-        for each in scene.standings.values()
-        if not each.is_revoked
-    ]
     before = (sizes.fixed(each, scene.sizes) for each in state.placed.values())
     current = placement.held(before, scene.holders)
+    former = assignments.former_slots(state.holdings, current)
+    views = [
+        devices.view(each, sealed.get(each.device, frozenset()), former.get(name, ()))
+        for name, each in scene.standings.items()
+        if not each.is_revoked
+    ]
     return placement.assign(ground.deployments.values(), views, current)
+
+
+def _stored_data(
+    state: State, scene: _Scene, ground: Ground, plan: Plan
+) -> tuple[Mapping[NodeName, Sequence[Slot]], Sequence[LeftBehind]]:
+    """Return former slots and left-behind volumes, once ``plan`` is signed."""
+    holdings = {**state.holdings, **plan.holdings}
+    places = scene.holders
+    if plan.assignments:
+        places = assignments.holders(_after(state, plan).values(), holdings)
+    former = assignments.former_slots(holdings, places)
+    views = (
+        devices.view(each, frozenset(), former.get(name, ()))
+        for name, each in scene.standings.items()
+        if each.volumes and not each.is_revoked
+    )
+    return former, left_behind.find(ground.deployments, views, places)
 
 
 def _drained(state: State, scene: _Scene, ground: Ground) -> drains.DrainInput:

@@ -10,10 +10,11 @@ from edge.documents import Assignment, Deployment, Document, Plan, Tombstone
 from edge.documents.voices import Door
 from edge.events.parts import Parts
 from edge.legible import few
-from edge.placement import explain
+from edge.names import SiteName
+from edge.placement import NodeView, explain, volumes
 from edge.trust import Ledger
 from hub.intake.decision import Decision
-from hub.placement import changes
+from hub.placement import changes, moves
 from hub.placement.changes import Change
 from hub.rollouts import events
 from hub.scaling import scales
@@ -37,7 +38,13 @@ class News(Struct, frozen=True, kw_only=True):
 def of(state: State, made: Decision) -> list[News]:
     """Return what a decision changes; ``state`` is from before it."""
     found = ways(state.ledger, made.succession.plans)
-    return [*_places(state, made), *_rollouts(state, made), *_site_news(made), *found]
+    return [
+        *_places(state, made),
+        *islice(_data_left_behind(state, made), PLACED_MAX),
+        *_rollouts(state, made),
+        *_site_news(made),
+        *found,
+    ]
 
 
 def scaled(state: State, made: Decision, now: float) -> Iterator[News]:
@@ -94,6 +101,28 @@ def _places(state: State, made: Decision) -> Iterator[News]:
             text=f"{held.node} holds it in term {held.term}",
             parts=Parts(node=held.node, term=held.term),
         )
+
+
+def _data_left_behind(state: State, made: Decision) -> Iterator[News]:
+    """Yield the replicas that this decision parts from their data."""
+    moved = {
+        slot: (state.holdings[slot].node, holding.node)
+        for slot, holding in made.plan.holdings.items()
+        if slot in state.holdings and state.holdings[slot].node != holding.node
+    }
+    for slot, (old, new) in moved.items():
+        asked = moves.workload_of(made.deployments, slot)
+        heard = state.heard.get(state.ledger.names.get(old, ""))
+        if asked is None or heard is None:
+            continue
+        node = NodeView(name=old, site=SiteName(""), volumes=heard.report.volumes)
+        if data := volumes.data_on(node, slot, asked[1]):
+            yield News(
+                kind="data-left-behind",
+                subject=slot,
+                text=f"moved to {new}; its data in {few(data)} stays on {old}",
+                parts=Parts(node=new, peer=old),
+            )
 
 
 def _placed(ledger: Ledger, change: Change) -> News:

@@ -201,7 +201,8 @@ class Hearing(Struct, kw_only=True):
         state.recovery.hear(state.shelf, report, now)
         after = state.heard[report.device]
         is_other = before is None or (
-            (before.facts, before.report.address) != (after.facts, report.address)
+            (before.facts, before.report.address, before.report.volumes)
+            != (after.facts, report.address, report.volumes)
         )
         return Effects(
             node=report.node,

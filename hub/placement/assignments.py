@@ -15,7 +15,7 @@
 - What equals the last signed assignment is not signed again.
 """
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Container, Iterable, Mapping
 from types import MappingProxyType
 
 import msgspec
@@ -23,8 +23,9 @@ from msgspec import Struct, field
 
 from edge import documents
 from edge.documents import Assignment, Deployment, Voters
-from edge.model import ReplicaPlace
-from edge.names import NodeName, Slot
+from edge.model import ReplicaPlace, Workload
+from edge.names import NodeName, Slot, deployment_of
+from edge.placement import volumes
 from hub.fleet.devices import Standing
 from hub.placement import companies, fencing, moves
 
@@ -102,10 +103,11 @@ def plan(desired: Desired, known: SoFar) -> Plan:
     learned = _learned(known)
     before = had(known)
     so_far = {**known.holdings, **learned}
-    places = _with_cause(desired, known, before, so_far)
+    places: Mapping[Slot, NodeName] = _with_cause(desired, known, before, so_far)
     places = _in_turn(desired, known, before, places)
     later = {s: node for s, node in places.items() if desired.versions.get(s) == 0}
     places = {slot: node for slot, node in places.items() if slot not in later}
+    places = _without_renamed(desired, places)
     waiting = _waiting(desired, known, so_far, places)
     places = {slot: node for slot, node in places.items() if slot not in waiting}
     holdings = _holdings(places, so_far, known.reported)
@@ -159,6 +161,17 @@ def holders(
     """Return who holds each slot: who took it over, or was assigned it last."""
     held = {slot: _holder(holdings, slot, each) for slot, each in _before(last).items()}
     return held | {slot: node for slot, (node, _) in taken.items()}
+
+
+def former_slots(
+    holdings: Mapping[Slot, Holding], assigned: Container[Slot]
+) -> dict[NodeName, list[Slot]]:
+    """Return, by node, the slots that ran there last and are not assigned now."""
+    former: dict[NodeName, list[Slot]] = {}
+    for slot, holding in holdings.items():
+        if slot not in assigned:
+            former.setdefault(holding.node, []).append(slot)
+    return {node: sorted(slots) for node, slots in former.items()}
 
 
 def _learned(known: SoFar) -> dict[Slot, Holding]:
@@ -218,6 +231,10 @@ def _may_leave(
     """
     asked = moves.workload_of(desired.deployments, slot)
     is_staged = place.deployment in desired.staged
+    if slot in desired.places and moves.follows_service(asked, slot, node):
+        return True
+    if moves.is_requested(asked, place, desired.places.get(slot)):
+        return True
     if not moves.has_cause(asked, place, node, is_staged=is_staged):
         return False
     if slot in desired.places:
@@ -244,6 +261,43 @@ def _in_turn(
         if standing is not None and not moves.must_leave(standing):
             kept[slot] = holder
     return _joined(desired, before, known.holdings, kept)
+
+
+def _without_renamed(
+    desired: Desired, places: Mapping[Slot, NodeName]
+) -> Mapping[Slot, NodeName]:
+    """Return the places without old slots whose volume a new workload takes up.
+
+    A rollout keeps a removed workload until it is done. After a rename, two copies of
+    a database would then write to one volume.
+    """
+    removed = {
+        slot: old[1]
+        for slot in (places if desired.before else ())
+        if (old := moves.workload_of(desired.before, slot))
+        and old[1].run is None
+        and _is_absent(old[1], desired.deployments.get(old[0].name))
+    }
+    written = {
+        (node, new[0].name, source)
+        for slot, node in (places.items() if removed else ())
+        if (new := moves.workload_of(desired.deployments, slot))
+        and new[1].run is None
+        and _is_absent(new[1], desired.before.get(new[0].name))
+        for source in volumes.writable(new[1])
+    }
+    renamed = {
+        slot
+        for slot, old in removed.items()
+        for source in volumes.writable(old)
+        if (places[slot], deployment_of(slot), source) in written
+    }
+    return {s: n for s, n in places.items() if s not in renamed} if renamed else places
+
+
+def _is_absent(workload: Workload, deployment: Deployment | None) -> bool:
+    others = deployment.workloads if deployment else ()
+    return all(each.name != workload.name for each in others)
 
 
 def _asked(desired: Desired, slot: Slot) -> moves.Asked | None:

@@ -14,8 +14,8 @@ from msgspec import Struct
 
 from edge import placement
 from edge.documents import Deployment, Plan, schemas
-from edge.names import NodeName, Slot
-from edge.placement import Load
+from edge.names import NodeName, Slot, deployment_of, workload_of
+from edge.placement import Load, volumes
 from hub.fleet import devices
 from hub.fleet.devices import Standing
 from hub.placement import moves
@@ -46,11 +46,23 @@ def left(known: DrainInput, now: float) -> frozenset[Slot]:
     if not going:
         return frozenset()
     loads = _loads(known)
-    return frozenset(
+    slots = {slot: name for slot, name in known.holders.items() if name in going}
+    taken = {
         slot
-        for slot, name in known.holders.items()
-        if name in going and _has_taker(known, loads, slot, known.standings[name])
-    )
+        for slot, name in slots.items()
+        if _has_taker(known, loads, slot, known.standings[name])
+    }
+    # A job waits until it is known which neighbour has its service.
+    services = {(deployment_of(s), workload_of(s), slots[s]) for s in taken}
+    for slot, name in slots.items():
+        asked = moves.workload_of(known.deployments, slot)
+        if asked and moves.follows_service(asked, slot, known.standings[name]):
+            followed = volumes.followed_services(asked[0].workloads, asked[1])
+            if any((asked[0].name, each.name, name) in services for each in followed):
+                taken.add(slot)
+            else:
+                taken.discard(slot)
+    return frozenset(taken)
 
 
 def _is_going(known: DrainInput, standing: Standing, now: float) -> bool:

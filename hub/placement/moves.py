@@ -3,7 +3,8 @@
 - A slot leaves a node only for a cause the operator signed: it is no longer asked for,
   a newer version, other labels or sites, drained, revoked. The node would not give it
   up for anything else, so moving it would make two. Under a rollout a newer version
-  alone is none: what serves stays where it is.
+  alone is none: what serves stays where it is. A job also leaves to follow the service
+  that it shares a volume with.
 - A drained node keeps an ``available`` replica until the new holder reports its own
   healthy: draining is no outage. Everything else moves at once, because two copies may
   be worse than none.
@@ -16,7 +17,7 @@ from msgspec import Struct, field
 from edge.documents import Deployment
 from edge.model import ReplicaPlace, Workload
 from edge.names import FACT_PREFIX, Slot, deployment_of
-from edge.placement import eligible, sizes, slot_kinds, together
+from edge.placement import eligible, locality, sizes, slot_kinds, together, volumes
 from edge.placement.sizes import Sizes
 from hub.fleet.devices import Standing
 
@@ -77,6 +78,26 @@ def has_cause(
     if is_older or not slot_kinds.is_alike(workload, place.slot):
         return True
     return not (slot_kinds.is_at(place.slot, node.site) and fits(asked, node))
+
+
+def is_requested(asked: Asked | None, place: ReplicaPlace, target: str | None) -> bool:
+    """Return whether a newer revision moves a replica back to its data on a device."""
+    if asked is None or target is None or asked[0].version <= place.version:
+        return False
+    ask = together.ask(*asked, copy=together.number(place.slot))
+    return locality.requested_move(ask, Slot(place.slot)) == target
+
+
+def follows_service(asked: Asked | None, slot: str, node: Standing | None) -> bool:
+    """Return whether a slot is a job that may move to the service it shares data with.
+
+    A device that reports no volumes is too old to give a job up for that reason.
+    """
+    if asked is None or "@" in slot or node is None or node.volumes is None:
+        return False
+    deployment, job = asked
+    services = volumes.followed_services(deployment.workloads, job)
+    return bool(services) and not deployment.together
 
 
 def must_leave(node: Standing) -> bool:

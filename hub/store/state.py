@@ -23,6 +23,7 @@ from edge.documents import (
 )
 from edge.names import NodeName, Slot
 from edge.placement import Placement
+from edge.placement.left_behind import LeftBehind
 from edge.trust import Accepted, Known, Ledger, Refused, judge
 from edge.trust.versions import JUMP_MAX
 from hub.fleet import devices, neighbours
@@ -72,6 +73,10 @@ class FleetView(Struct, frozen=True, kw_only=True):
     """Device's name → its certificates."""
     scales: Mapping[str, str] = field(default_factory=dict)
     """``deployment/workload`` → how many of its range run, and how busy they are."""
+    former_slots: Mapping[NodeName, Sequence[Slot]] = field(default_factory=dict)
+    """Device's name → the replicas that ran there last and are assigned nowhere now."""
+    left_behind: Sequence[LeftBehind] = ()
+    """Volumes whose replica is assigned to another device."""
 
 
 class State(Struct, kw_only=True):
@@ -111,6 +116,9 @@ class State(Struct, kw_only=True):
     placed: dict[str, Deployment] = field(default_factory=dict)
     """Deployments as they were when places were last decided."""
     placement: Placement = field(default_factory=lambda: Placement(places={}))
+    former_slots: Mapping[NodeName, Sequence[Slot]] = field(default_factory=dict)
+    left_behind: Sequence[LeftBehind] = ()
+    """These two are as in `FleetView`, as of the last decision."""
     is_handing_over: bool = False
     """Whether a drained node waits for another's healthy report."""
     aborted: dict[str, int] = field(default_factory=dict)
@@ -187,6 +195,8 @@ class State(Struct, kw_only=True):
             links=neighbours.links(standings, self.beats, now),
             issued=self.issued,
             scales={name: each.told(now) for name, each in self.scales.items()},
+            former_slots=self.former_slots,
+            left_behind=self.left_behind,
         )
 
     def take(self, accepted: Accepted) -> None:

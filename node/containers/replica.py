@@ -66,6 +66,8 @@ class Replica(Struct, frozen=True, kw_only=True):
     """What it is run for, if that is a message."""
     ended: int = 0
     """Of work that ends: what is over already, as in `edge.model.ReplicaStatus`."""
+    fills_volume: bool = False
+    """Of a one-time job: whether its run on another device does not count here."""
     note: str | None = None
     """Of a ``strict`` job: which attempt was begun last, wherever that was, "" for
     none; None until a majority of the voters said so under our lease."""

@@ -8,13 +8,15 @@ Rules:
 - A replica is given up only for a cause the operator signed: a newer deployment, a
   tombstone, this node drained or relabelled, this device revoked. An assignment that
   merely forgets one is refused for that replica: the hub cannot take away.
+- A job that shares a volume with a service may also be given up while that service is
+  not on this device: it follows the service.
 - Of a range of replicas, those above the least are the hub's to give and to take. One
   that was taken over stays for as long as the site's plan has it.
 - Which version of a deployment may run is `node.rollout.versions`.
 - A device whose voucher waits for approval runs nothing before its node document.
 """
 
-from collections.abc import Mapping
+from collections.abc import Container, Mapping
 
 import msgspec
 from msgspec import Struct, field
@@ -22,7 +24,7 @@ from msgspec import Struct, field
 from edge.documents import Assignment, Deployment
 from edge.model import ReplicaPlace
 from edge.names import deployment_of, workload_of
-from edge.placement import slot_kinds
+from edge.placement import slot_kinds, volumes
 from edge.trust import Refused
 from node.rollout import limits, versions
 from node.rollout.limits import Law, Places
@@ -55,6 +57,13 @@ def share(held: Places, assignment: Assignment | None, law: Law) -> Share:
         slot: place
         for slot, place in lasting.items()
         if slot not in offered and not _has_cause(place, law)
+    }
+    here = {*kept, *offered, *standing.settled.ours} - standing.settled.others
+    present = {(deployment_of(slot), workload_of(slot)) for slot in here}
+    kept = {
+        slot: place
+        for slot, place in kept.items()
+        if not _has_lost_service(place, present, law)
     }
     refused = tuple(
         _takes_away(place)
@@ -177,6 +186,20 @@ def _has_cause(place: ReplicaPlace, law: Law) -> bool:
     is_drained = law.standing.scheduling == "drained"
     is_spare = place.slot not in law.standing.planned and _is_extra(place, law)
     return is_old or is_drained or is_spare or _is_undone(place, newest, law)
+
+
+def _has_lost_service(
+    place: ReplicaPlace, present: Container[tuple[str, str]], law: Law
+) -> bool:
+    """Return whether a job shares a volume with services, none of them ``present``."""
+    signed = law.signed(place)
+    job = limits.workload_of(place, signed) if signed else None
+    if signed is None or job is None or signed.together or slot_kinds.is_bound(job):
+        return False
+    services = volumes.followed_services(signed.workloads, job)
+    return bool(services) and not any(
+        (signed.name, e.name) in present for e in services
+    )
 
 
 def _is_extra(place: ReplicaPlace, law: Law) -> bool:

@@ -11,10 +11,10 @@ from collections.abc import Iterable, Iterator, Mapping
 import msgspec
 from msgspec import Struct, field
 
-from edge.documents import Plan, SiteMember
+from edge.documents import Deployment, Plan, SiteMember
 from edge.model import Workload
 from edge.names import SLOT, NodeName, SiteName, Slot, deployment_of
-from edge.placement import Ask, NodeView, facts_labels, slot_kinds, together
+from edge.placement import Ask, NodeView, facts_labels, slot_kinds, together, volumes
 from edge.trust import Ledger
 from netmesh.view import Roster, RosterEntry
 
@@ -28,6 +28,8 @@ class Movable(Struct, frozen=True, kw_only=True):
     workload: Workload
     beside: tuple[Ask, ...] = ()
     """What has to be on the same device."""
+    follows: tuple[str, ...] = ()
+    """Of a job: the services it shares a volume with. It goes only where one is."""
 
     @property
     def ask(self) -> Ask:
@@ -82,6 +84,7 @@ def movable(ledger: Ledger, slots: Iterable[str]) -> dict[Slot, Movable]:
                     version=deployment.version,
                     workload=workload,
                     beside=together.ask(deployment, workload, copy=copy).beside,
+                    follows=_followed(deployment, workload),
                 )
     return found
 
@@ -96,6 +99,14 @@ def versions(plan: Plan | None) -> Mapping[Slot, int]:
     """Return the revision of each slot by the hub's plan."""
     slots = plan.slots if plan else ()
     return {Slot(each.slot): each.version for each in slots}
+
+
+def _followed(deployment: Deployment, job: Workload) -> tuple[str, ...]:
+    """Return the services a job follows; none if one of them runs on every device."""
+    services = volumes.followed_services(deployment.workloads, job)
+    if deployment.together or any(map(slot_kinds.is_bound, services)):
+        return ()
+    return tuple(service.name for service in services)
 
 
 def _moves(workload: Workload, slot: str) -> bool:

@@ -14,7 +14,7 @@ from msgspec.structs import replace
 from edge.documents import Deployment
 from edge.model import ReplicaPlace, Workload
 from edge.names import DeploymentName, Slot
-from edge.placement import values
+from edge.placement import values, volumes
 from edge.rollout import order
 from edge.runs import needs
 from node.containers.replica import Replica
@@ -42,9 +42,14 @@ def replicas(
         workload = workload_of(place, deployment) if deployment else None
         if deployment is not None and workload is not None:
             replica = _replica(place, workload, sealed)
+            fills_volume = workload.run is not None and (
+                workload.name in volumes.filling_jobs(deployment.workloads)
+            )
             found.append(
                 replace(
                     replica,
+                    fills_volume=fills_volume,
+                    ended=0 if fills_volume else replica.ended,
                     starts_first=starts_first(place, revisions),
                     is_proved=proved.get(place.slot) == place.version,
                     issued_at=deployment.issued_at,
@@ -101,15 +106,17 @@ def informed(
     ``ended`` is by their last holders' word, ``notes`` by that of the voters.
     """
     return tuple(
-        replace(
-            each,
-            ended=max(each.ended, ended.get(each.slot, 0)),
-            note=notes.get(each.slot),
-        )
+        _informed(each, ended.get(each.slot, 0), notes.get(each.slot))
         if each.workload.run
         else each
         for each in replicas
     )
+
+
+def _informed(job: Replica, ended: int, note: str | None) -> Replica:
+    if job.fills_volume:  # it still waits for its lease, but only its own record counts
+        return replace(job, note=None if note is None else "")
+    return replace(job, ended=max(job.ended, ended), note=note)
 
 
 def held_back(

@@ -232,7 +232,8 @@ class Failover:
         )
         candidates = self._candidates(scene)
         rankings: dict[Slot, Ranking] = {}
-        for slot in orphans:
+        # Jobs that follow a service come after it.
+        for slot in sorted(orphans, key=lambda each: bool(scene.movable[each].follows)):
             movable = scene.movable[slot]
             ranking = takeover_order.rank(
                 movable, candidates, scene.nodes, carried, holders

@@ -17,7 +17,7 @@ from typing import Literal
 from msgspec import Struct
 
 from edge import placement
-from edge.names import NodeName, Slot
+from edge.names import NodeName, Slot, deployment_of, workload_of
 from edge.placement import Load, NodeView, together
 from netmesh.view import View
 from node.desired.site import Movable
@@ -84,11 +84,19 @@ def rank(
     ask = movable.ask
     able: list[tuple[int, bytes, str]] = []
     reasons: dict[NodeName, str] = {}
+    hosts = {
+        device
+        for slot, device in (owners.items() if movable.follows else ())
+        if deployment_of(slot) == movable.deployment
+        and workload_of(slot) in movable.follows
+    }
     for device in sorted(candidates):
         node = nodes.get(device)
         if node is None:
             continue
         problem = placement.reason(ask, node, carried.get(device, Load()))
+        if movable.follows and device not in hosts:
+            problem = f"does not run {movable.follows[0]}, whose volume it shares"
         if problem:
             reasons[node.name] = problem
         else:

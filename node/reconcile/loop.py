@@ -144,6 +144,7 @@ class Work(Struct, kw_only=True):
         newer = self.runs.turn(newer, here, self._flight.uncertain, self._history)
         self.runs.only(self.agent.deployed())
         newer = order.held_back(self._in_hours(newer), self.statuses)
+        newer = order.after_removed(newer, here)
         # Where both copies ask for one container, the newer one's check is the last.
         replicas = (*older, *newer)
         self.storage.watch(storage_limits.limits(replicas, here, self.host))

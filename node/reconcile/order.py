@@ -9,8 +9,9 @@ from collections.abc import Iterable
 from msgspec.structs import replace
 
 from edge.model import WELL, ReplicaStatus
+from edge.placement import volumes
 from edge.runs import needs
-from node.containers.replica import Replica
+from node.containers.replica import Container, Replica
 
 
 def held_back(
@@ -33,6 +34,30 @@ def held_back(
         (each.deployment, each.workload.name) for each in found if each.workload.run
     )
     return tuple(_waiting(each, ready, jobs) for each in found)
+
+
+def after_removed(
+    replicas: Iterable[Replica], containers: Iterable[Container]
+) -> tuple[Replica, ...]:
+    """Return these, with writers of volumes waiting until removed workloads stopped.
+
+    A renamed database must not open its volume while its old container still has it.
+    """
+    wanted = tuple(replicas)
+    workloads = {(each.deployment, each.workload.name) for each in wanted}
+    stopping = {
+        each.deployment: each.slot
+        for each in containers
+        if each.is_running and (each.deployment, each.workload) not in workloads
+    }
+    return tuple(
+        replace(each, waits_for=f"waits for {stopping[each.deployment]} to stop")
+        if each.deployment in stopping
+        and volumes.writable(each.workload)
+        and not each.waits_for
+        else each
+        for each in wanted
+    )
 
 
 def _waiting(

@@ -31,6 +31,8 @@ class Place:
     traffic: Traffic
     runs: Callable[[], Runs]
     """Returns the jobs of this device."""
+    on_volumes_changed: Callable[[], None] = lambda: None
+    """Called after a call that may have created or removed a volume."""
     carriers: set[str] = field(default_factory=set)
     """Containers through which volumes are being copied now."""
 

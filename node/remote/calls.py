@@ -34,6 +34,7 @@ class Calls:
     """Returns what `edge-node status` shows."""
     traffic: Traffic
     runs: Callable[[], Runs]
+    on_volumes_changed: Callable[[], None] = lambda: None
     clock: Callable[[], float]
     """Seconds since boot: a wrong date ends no call."""
     _tasks: asyncio.TaskGroup | None = None
@@ -69,5 +70,6 @@ class Calls:
             status=self.status,
             traffic=self.traffic,
             runs=self.runs,
+            on_volumes_changed=self.on_volumes_changed,
         )
         return Switchboard(place=place, tasks=tasks, publish=answer, clock=self.clock)

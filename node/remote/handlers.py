@@ -5,7 +5,7 @@ parameters: what was asked, and a stream that sends and takes bytes. What it rai
 `EdgeError` is what the operator reads.
 """
 
-from collections.abc import Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from types import MappingProxyType
 
 from edge.remote.bodies import CopyVolume, OfVolume
@@ -19,8 +19,24 @@ from node.remote import (
     restarting,
     running_jobs,
 )
-from node.remote.call import Service
+from node.remote.call import RemoteCall, Service
+from node.remote.stream import Stream
 from node.remote.volumes import content, stock
+
+Handler = Callable[[RemoteCall, Stream], Awaitable[None]]
+
+
+def _changing_volumes(handler: Handler) -> Handler:
+    """Return a handler after which the device reports its volumes again."""
+
+    async def serve(call: RemoteCall, stream: Stream) -> None:
+        try:
+            await handler(call, stream)
+        finally:
+            call.place.on_volumes_changed()
+
+    return serve
+
 
 HANDLERS: Mapping[str, Service] = MappingProxyType(
     {
@@ -35,13 +51,17 @@ HANDLERS: Mapping[str, Service] = MappingProxyType(
         "restart": Service(serve=restarting.serve),
         "run": Service(serve=running_jobs.serve, is_of_container=False, is_of_job=True),
         "volume-in": Service(
-            serve=content.take, is_of_container=False, volume=CopyVolume
+            serve=_changing_volumes(content.take),
+            is_of_container=False,
+            volume=CopyVolume,
         ),
         "volume-out": Service(
             serve=content.send, is_of_container=False, volume=CopyVolume
         ),
         "volume-remove": Service(
-            serve=stock.remove, is_of_container=False, volume=OfVolume
+            serve=_changing_volumes(stock.remove),
+            is_of_container=False,
+            volume=OfVolume,
         ),
         "volumes": Service(serve=stock.tell, is_of_container=False, is_sifted=True),
     }

@@ -211,6 +211,15 @@ class Runs(Struct, kw_only=True):
                 self._records.pop(slot, None)
                 self._inboxes.pop(slot, None)
 
+    def forget(self, deployment: str, job: str) -> None:
+        """Forget the runs of a job that is not assigned here now."""
+        for path in self.folder.glob(f"{deployment}+{job}[.@~]*"):
+            slot = Slot(path.name.removesuffix(BOOT).replace("+", "/"))
+            if slot not in self._jobs:
+                self._records.pop(slot, None)
+                with suppress(StoreError):
+                    files.remove(path)
+
     def _due(self, replica: Replica) -> Replica:
         """Return a job with what it is to run now, and what comes in."""
         attempt = self.stands[replica.slot].attempt

@@ -13,6 +13,7 @@ from node.desired import assigned
 from node.rollout.limits import Law, Settled, Standing
 from node.rollout.versions import Staging
 from tests.support import builders as a
+from tests.support.stateful import backup, database
 
 N1 = a.Device("n1")
 HERE = Standing(name="n1", site="home", labels={"role": "sensor"})
@@ -323,3 +324,14 @@ def test_a_hub_scales_only_within_the_signed_range():
     result = assigned.share(held, assignment(a.place("web/web.3")), signed)
     assert [*result.places] == ["web/web.1"]
     assert reasons(result) == ["out-of-limits", "takes-away"]
+
+
+def test_a_job_may_be_taken_away_only_to_follow_its_service():
+    notes = law(
+        {"notes": a.deployment("notes", workloads=(backup(), database()))}, HERE
+    )
+    job, service = a.place("notes/backup.1"), a.place("notes/db.1")
+    beside = assigned.share({job.slot: job, service.slot: service}, assignment(), notes)
+    assert set(beside.places) == {job.slot, service.slot}
+    alone = assigned.share({job.slot: job}, assignment(), notes)
+    assert (alone.places, alone.refused) == ({}, ())

@@ -2,11 +2,13 @@
 
 from msgspec import structs
 
+from edge.model import Run
 from node.desired import wanted
 from node.desired.wanted import at_hand
 from node.rollout.limits import Standing
 from tests.support import builders as a
 from tests.support.builders import deployment
+from tests.support.stateful import DATA
 
 SENSOR = a.deployment(
     "sensor",
@@ -91,3 +93,22 @@ def test_texts_have_the_values_of_this_device():
     assert (found.workload.env, found.waits_for) == ({"A": "12 lab"}, "")
     (found,) = wanted.configured([replica], structs.replace(standing, labels={}))
     assert "lost its label table" in found.waits_for
+
+
+def test_a_one_time_job_that_fills_a_volume_is_not_done_by_another_device():
+    jobs = (
+        a.workload("download", run=Run()),
+        a.workload("nightly", run=Run(at="0 2 * * *"), volumes=DATA),
+        a.workload("notify", run=Run()),
+        a.workload("unpack", run=Run(), needs=("download",), volumes=DATA),
+    )
+    places = [a.place(f"seed/{job.name}.1", ended=1) for job in jobs]
+    revisions = {("seed", 1): a.deployment("seed", workloads=jobs)}
+    slots = [place.slot for place in places]
+    informed = wanted.informed(
+        wanted.replicas(places, revisions, {}),
+        dict.fromkeys(slots, 1),
+        dict.fromkeys(slots, "done"),
+    )
+    again = [e.workload.name for e in informed if (e.ended, e.note) == (0, "")]
+    assert again == ["download", "unpack"]

@@ -5,12 +5,14 @@ import pytest
 from edge.names import NodeName, SiteName, Slot
 from edge.placement import NodeView
 from netmesh.view import Peer, View
+from node.desired import site
 from node.desired.site import Movable
 from node.failover import takeover_order
 from node.failover.decide import Failover
 from node.failover.scene import Scene
 from node.lease.lease import Voter
 from tests.support import builders as a
+from tests.support.stateful import backup, database
 
 IDS = ("d-1", "d-2", "d-3", "d-4")
 SLOT = Slot("web/web.1")
@@ -118,3 +120,13 @@ def test_a_takeover_is_near_while_its_holder_is_suspected():
     view = View(at=0.0, peers=peers)
     assert takeover_order.is_near(["d-1", "d-2"], view)
     assert not takeover_order.is_near(["d-1", "", "d-3"], view)
+
+
+@pytest.mark.parametrize(("holder", "takers"), [("d-3", ("d-3",)), ("d-lost", ())])
+def test_a_job_is_only_taken_over_beside_its_service(holder, takers):
+    notes = a.deployment("notes", workloads=(backup(), database()))
+    ledger = a.ledger_of([*a.enrolled(a.Device("n1")), a.signed(notes)])
+    (job,) = site.movable(ledger, ["notes/backup.1"]).values()
+    nodes = {e: NodeView(name=NodeName(e), site=SiteName("home")) for e in IDS}
+    ranking = takeover_order.rank(job, IDS, nodes, {}, {Slot("notes/db.1"): holder})
+    assert ranking.order == takers

@@ -5,7 +5,8 @@ from msgspec.structs import replace
 
 from edge.model import ReplicaState, ReplicaStatus, Run
 from node.reconcile import order
-from tests.support.replicas import a_replica, a_workload
+from tests.support.replicas import a_container, a_replica, a_workload, exited
+from tests.support.stateful import DATA
 
 MIGRATE = a_replica("web/migrate.1", workload=a_workload(name="migrate", run=Run()))
 DB = a_replica("web/db.1", workload=a_workload(name="db"))
@@ -63,3 +64,12 @@ def test_steps_know_their_turn_themselves():
         inputs=("migrate",),
     )
     assert order.held_back([MIGRATE, step], []) == (MIGRATE, step)
+
+
+def test_a_renamed_workload_opens_its_volume_after_the_old_one_stopped() -> None:
+    renamed = a_replica("web/pg.1", workload=a_workload(name="pg", volumes=DATA))
+    old = a_container(DB)
+    waiting, stateless = order.after_removed((renamed, WEB), [old])
+    assert (bool(waiting.waits_for), stateless.waits_for) == (True, "")
+    assert order.after_removed((renamed,), [exited(old)]) == (renamed,)
+    assert order.after_removed((renamed, DB), [old]) == (renamed, DB)

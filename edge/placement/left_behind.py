@@ -1,0 +1,91 @@
+"""Finds volumes that stayed on one device while their replica moved to another."""
+
+from collections.abc import Iterable, Mapping, Sequence
+
+from msgspec import Struct
+
+from edge.documents import Deployment
+from edge.model import VolumeStatus
+from edge.names import NodeName, Slot, deployment_of, slot_order, workload_of
+from edge.placement import volumes
+from edge.placement.views import NodeView
+
+
+class LeftBehind(Struct, frozen=True, kw_only=True):
+    """A volume on ``node`` whose replica ``slot`` now runs on ``runs_on``."""
+
+    volume: str
+    node: NodeName
+    slot: Slot
+    runs_on: NodeName
+
+    @property
+    def name(self) -> str:
+        """Return the name that `edgectl volumes` commands take."""
+        return f"{deployment_of(self.slot)}/{self.volume}@{self.node}"
+
+    @property
+    def summary(self) -> str:
+        """Return a sentence for alerts and `edgectl doctor`."""
+        return f"{self.slot} runs on {self.runs_on} without the data in {self.name}"
+
+    @property
+    def command(self) -> str:
+        """Return the command that moves the replica back to this volume."""
+        return f"edgectl volumes reattach {self.name}"
+
+
+def find(
+    deployments: Mapping[str, Deployment],
+    nodes: Iterable[NodeView],
+    places: Mapping[Slot, NodeName],
+) -> tuple[LeftBehind, ...]:
+    """Return the left-behind volumes; ``places`` is where each replica is assigned."""
+    stored = [(node, volume) for node in nodes for volume in node.volumes or ()]
+    slots: dict[tuple[str, str], list[Slot]] = {}
+    present: set[tuple[str, str, NodeName]] = set()
+    for slot, holder in places.items() if stored else ():
+        slots.setdefault((deployment_of(slot), workload_of(slot)), []).append(slot)
+        present.add((deployment_of(slot), workload_of(slot), holder))
+    left = []
+    for node, volume in stored:
+        deployment, slot = deployments.get(volume.deployment), Slot(volume.slot)
+        if deployment is None:
+            continue
+        if not volume.from_image:
+            name = deployment.name
+            owners = [
+                e.name for e in volumes.owners(deployment.workloads, volume.volume)
+            ]
+            if any((name, owner, node.name) in present for owner in owners):
+                continue
+            if workload_of(slot) not in owners:
+                replicas = [slots.get((name, owner), ()) for owner in owners]
+                slot = _likely_user(volume, node, owners, replicas)
+        runs_on = places.get(slot)
+        if runs_on and runs_on != node.name and deployment_of(slot) == deployment.name:
+            left.append(
+                LeftBehind(
+                    volume=volume.volume, node=node.name, slot=slot, runs_on=runs_on
+                )
+            )
+    return tuple(sorted(left, key=lambda each: each.name))
+
+
+def _likely_user(
+    volume: VolumeStatus,
+    node: NodeView,
+    owners: Sequence[str],
+    replicas: Iterable[Sequence[Slot]],
+) -> Slot:
+    """Return the replica of a volume whose last user is unknown or was renamed.
+
+    "" if its replica was only scaled down, or belongs to another device.
+    """
+    if any(
+        deployment_of(slot) == volume.deployment and workload_of(slot) in owners
+        for slot in node.former_slots
+    ):
+        return Slot("")
+    movable = (slot for slots in replicas for slot in slots if "@" not in slot)
+    return min(movable, key=slot_order, default=Slot(""))

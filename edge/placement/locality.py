@@ -1,0 +1,206 @@
+"""Data locality: which device has the data of a replica that needs a device.
+
+A volume can exist on several devices, for example after a failover. The first match
+wins:
+
+1. the device that `edgectl volumes reattach` named;
+2. the device of a renamed workload that mounted the same volume until now;
+3. the device that the replica ran on last;
+4. a device with a volume that this replica used earlier;
+5. a device with a volume of that name that no replica of this workload used.
+"""
+
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from edge.model import VolumeStatus, Workload
+from edge.names import NodeName, Slot, deployment_of, parts_of, workload_of
+from edge.placement import filters, together, volumes
+from edge.placement.filters import Ask
+from edge.placement.views import Held, NodeView
+
+MOVE_PREFIX = "tutti.move."
+"""Keys of `Workload.prefer` that move one replica to a device, once. They are labels
+and not a field, because older devices refuse deployments with unknown fields."""
+
+Nodes = Mapping[NodeName, NodeView]
+
+
+class DataLocation(Struct, frozen=True, kw_only=True):
+    """The device that has a replica's data."""
+
+    node: NodeName
+    is_required: bool = True
+    """False if the data is only worth a preference: it is stale, or another's."""
+    is_renamed: bool = False
+    """Whether the replica runs there already, under another name."""
+
+
+def with_move(workload: Workload, slot: str, node: str, revision: int) -> Workload:
+    """Return a workload that moves one of its replicas to ``node``."""
+    move = {f"{MOVE_PREFIX}{revision}.{parts_of(slot)[2]}": node}
+    return replace(workload, prefer={**workload.prefer, **move})
+
+
+def without_moves(workload: Workload) -> Workload:
+    """Return a workload as its manifest had it, so that no move is repeated."""
+    labels = workload.prefer.items()
+    kept = {key: value for key, value in labels if not key.startswith(MOVE_PREFIX)}
+    return replace(workload, prefer=kept)
+
+
+def requested_move(ask: Ask, slot: Slot) -> NodeName | None:
+    """Return where an operator moves a replica, unless that was carried out already."""
+    if not ask.workload.prefer and not ask.beside:
+        return None
+    for member_slot, member in together.slots(ask, slot):
+        for key, node in member.workload.prefer.items():
+            is_done = member.was is not None and key in member.was.prefer
+            is_own = key.rpartition(".")[2] == parts_of(member_slot)[2]
+            if key.startswith(MOVE_PREFIX) and is_own and not is_done:
+                return NodeName(node)
+    return None
+
+
+class VolumeIndex:
+    """Volumes and earlier assignments of the whole fleet, indexed by deployment."""
+
+    def __init__(
+        self,
+        nodes: Nodes,
+        current: Mapping[Slot, Held],
+        workloads: Mapping[str, Collection[str]],
+    ) -> None:
+        """``workloads`` has the workload names of each deployment to be placed."""
+        self._nodes, self._current = nodes, current
+        self._last = {s: name for name, e in nodes.items() for s in e.former_slots}
+        self._used_by: dict[str, list[NodeName]] = {}
+        self._named: dict[tuple[NodeName, str], list[VolumeStatus]] = {}
+        for name, node in nodes.items():
+            for volume in node.volumes or ():
+                self._used_by.setdefault(volume.slot, []).append(name)
+                self._named.setdefault((name, volume.deployment), []).append(volume)
+        self._removed: dict[tuple[str, str], list[Held]] = {}
+        for slot, held in current.items():
+            if held.workload.volumes and held.node in nodes:
+                deployment = deployment_of(slot)
+                if held.workload.name not in workloads.get(deployment, ()):
+                    key = (deployment, parts_of(slot)[2])
+                    self._removed.setdefault(key, []).append(held)
+
+    def locate(
+        self,
+        ask: Ask,
+        slots: Sequence[Slot],
+        nodes: Nodes,
+        *,
+        occupied: Collection[NodeName],
+        shared: Collection[NodeName],
+    ) -> dict[Slot, DataLocation]:
+        """Return where the data of each slot is among ``nodes``, if it has any.
+
+        ``occupied`` devices have a replica of this workload already. On ``shared``
+        devices, another workload mounts one of its volumes.
+        """
+        located: dict[Slot, DataLocation] = {}
+        displaced: set[Slot] = set()
+        for slot in slots:
+            for location in self._own(ask, slot):
+                if location.node in nodes and _is_allowed(ask, nodes[location.node]):
+                    located[slot] = location
+                    break
+                displaced.add(slot)  # an operator keeps it from its newest data
+        taken = {*occupied, *(location.node for location in located.values())}
+        remaining = [slot for slot in slots if slot not in located]
+        free = self._free(ask, nodes, taken, shared) if remaining else ()
+        for slot, name in zip(remaining, free, strict=False):
+            located[slot] = DataLocation(node=name, is_required=name not in shared)
+        for slot in displaced & located.keys():
+            located[slot] = replace(located[slot], is_required=False)
+        return located
+
+    def _own(self, ask: Ask, slot: Slot) -> Iterator[DataLocation]:
+        """Yield the devices on which this very replica has data, the newest first."""
+        if target := requested_move(ask, slot):
+            yield DataLocation(node=target)
+        yield from self._history(
+            [(s, e.workload) for s, e in together.slots(ask, slot)]
+        )
+
+    def last_location(self, slot: Slot, workload: Workload) -> NodeName | None:
+        """Return the device with a replica's newest data, wherever it is to run."""
+        return next((each.node for each in self._history([(slot, workload)])), None)
+
+    def _history(
+        self, members: Sequence[tuple[Slot, Workload]]
+    ) -> Iterator[DataLocation]:
+        for member, workload in members:
+            if member not in self._current and workload.volumes:
+                yield from self._renamed(member, workload)
+        for member, workload in members:
+            held = self._current.get(member)
+            name = held.node if held else self._last.get(member)
+            node = self._nodes.get(name) if name else None
+            if node is not None and volumes.data_on(node, member, workload):
+                yield DataLocation(node=node.name)
+        for member, workload in members:
+            for name in self._used_by.get(member, ()):
+                stored = self._nodes[name].volumes or ()
+                if any(volumes.is_mounted(each, member, workload) for each in stored):
+                    yield DataLocation(node=name)
+
+    def _renamed(self, slot: Slot, workload: Workload) -> Iterator[DataLocation]:
+        sources = {volume.source for volume in workload.volumes}
+        for held in self._removed.get((deployment_of(slot), parts_of(slot)[2]), ()):
+            data = volumes.data_on(self._nodes[held.node], slot, held.workload)
+            if sources.intersection(data):
+                yield DataLocation(node=held.node, is_renamed=True)
+
+    def _free(
+        self,
+        ask: Ask,
+        nodes: Nodes,
+        taken: Collection[NodeName],
+        shared: Collection[NodeName],
+    ) -> list[NodeName]:
+        """Return the devices with a named volume that any replica may take up."""
+        workloads = [each.workload for each in (ask, *ask.beside)]
+        if not any(map(volumes.named, workloads)):
+            return []
+        names = [
+            name
+            for name, node in nodes.items()
+            if name not in taken
+            and (name in shared or self._has_free(name, ask.deployment, workloads))
+            and _is_allowed(ask, node)
+        ]
+        return sorted(names, key=lambda name: self._rank(ask, name, shared))
+
+    def _has_free(
+        self, name: NodeName, deployment: str, workloads: Iterable[Workload]
+    ) -> bool:
+        return any(
+            volume.volume in volumes.named(workload)
+            and workload_of(volume.slot) != workload.name
+            for workload in workloads
+            for volume in self._named.get((name, deployment), ())
+        )
+
+    def _rank(
+        self, ask: Ask, name: NodeName, shared: Collection[NodeName]
+    ) -> tuple[bool, bool, NodeName]:
+        """Rank a copy in use first, then one that no replica moved away from."""
+        former = map(deployment_of, self._nodes[name].former_slots)
+        return name not in shared, ask.deployment not in former, name
+
+
+def _is_allowed(ask: Ask, node: NodeView) -> bool:
+    """Return whether operators still want this workload on a device."""
+    if not node.ready or volumes.is_abandoned(node):
+        return False
+    return not any(
+        filters.eligible(each.workload, site=node.site, labels=node.labels)
+        for each in (ask, *ask.beside)
+    )

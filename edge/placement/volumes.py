@@ -1,0 +1,80 @@
+"""Which data a workload keeps on its device, and which workloads share it."""
+
+from collections.abc import Iterable
+
+from edge.model import VolumeStatus, Workload
+from edge.names import deployment_of
+from edge.placement.views import NodeView
+from edge.runs import needs
+
+LEAVE_DATA = "tutti.leave-data"
+"""The label that `edgectl node drain --leave-data` sets. It is a label and not a field
+of the node document, because older devices refuse documents with unknown fields."""
+
+
+def named(workload: Workload) -> frozenset[str]:
+    """Return the named volumes that a workload mounts, read-only ones included."""
+    sources = (volume.source for volume in workload.volumes)
+    return frozenset(source for source in sources if not source.startswith("/"))
+
+
+def writable(workload: Workload) -> tuple[str, ...]:
+    """Return the named volumes and host paths that a workload may write to."""
+    return tuple(sorted({v.source for v in workload.volumes if not v.read_only}))
+
+
+def owners(workloads: Iterable[Workload], volume: str) -> tuple[Workload, ...]:
+    """Return the services that mount a named volume, or its jobs if no service does."""
+    users = tuple(each for each in workloads if volume in named(each))
+    return tuple(each for each in users if each.run is None) or users
+
+
+def followed_services(
+    workloads: Iterable[Workload], job: Workload
+) -> tuple[Workload, ...]:
+    """Return the services that a job shares a named volume with, and so runs beside."""
+    mounted = named(job) if job.run else frozenset()
+    if not mounted:
+        return ()
+    return tuple(e for e in workloads if e.run is None and mounted & named(e))
+
+
+def filling_jobs(workloads: Iterable[Workload], volume: str = "") -> frozenset[str]:
+    """Return the jobs of one-time runs that write to ``volume``, or to any volume.
+
+    The result of such a run stays on its device, so it is not done on another one.
+    All steps of a workflow count, because a step only runs after the ones before it.
+    """
+    jobs = {each.name: each for each in workloads if each.run is not None}
+    writers = [
+        name
+        for name, job in jobs.items()
+        if any(volume in {"", source} for source in writable(job))
+    ]
+    firsts = {needs.first(name, jobs) for name in writers}
+    once = {name for name in firsts if (run := jobs[name].run) and run.is_once}
+    return frozenset(name for name in jobs if once and needs.first(name, jobs) in once)
+
+
+def is_mounted(volume: VolumeStatus, slot: str, workload: Workload) -> bool:
+    """Return whether a replica would mount this volume if it ran on its device."""
+    if volume.from_image and volume.slot == slot:
+        return True
+    return volume.deployment == deployment_of(slot) and volume.volume in named(workload)
+
+
+def data_on(node: NodeView, slot: str, workload: Workload) -> tuple[str, ...]:
+    """Return the volumes and host paths that a replica has on the device it ran on.
+
+    A device that reports no volumes is assumed to have all that the workload names.
+    """
+    paths = {source for source in writable(workload) if source.startswith("/")}
+    if node.volumes is None:
+        return tuple(sorted(paths | named(workload)))
+    stored = {v.volume for v in node.volumes if is_mounted(v, slot, workload)}
+    return tuple(sorted(paths | stored))
+
+
+def is_abandoned(node: NodeView) -> bool:
+    """Return whether an operator lets replicas leave their data on this device."""
+    return node.scheduling == "drained" and LEAVE_DATA in node.labels

@@ -1,0 +1,123 @@
+"""The volumes that this device reports, each with the replica that used it last.
+
+Podman knows which volumes exist, but not which replica used a named one. That is kept
+in a file of its own. Without the file, the hub infers the replica.
+"""
+
+import asyncio
+from collections.abc import Awaitable, Callable, Iterable, Mapping
+from contextlib import suppress
+from pathlib import Path
+
+import msgspec
+
+from edge.documents import Deployment
+from edge.documents.voices import VOLUMES_MAX
+from edge.errors import EdgeError, StoreError
+from edge.model import VolumeStatus
+from edge.names import deployment_of, workload_of
+from edge.placement import volumes
+from node.containers.stored_volumes import StoredVolume
+from node.device import checksum
+
+FILE = "volume-users.json"
+FILE_MAX = 1024 * 1024
+LIST_TIMEOUT = 5.0
+"""Seconds that Podman may delay a report."""
+MAX_AGE = 3600.0
+"""Seconds after which a volume that was removed by hand is noticed at the latest."""
+
+
+def statuses(
+    stored: Iterable[StoredVolume],
+    before: Iterable[VolumeStatus],
+    deployments: Mapping[str, Deployment],
+    slots: Iterable[str],
+) -> tuple[VolumeStatus, ...]:
+    """Return what to report; ``slots`` are the replicas assigned to this device."""
+    users = {(each.deployment, each.volume): each.slot for each in before}
+    assigned = sorted(slots)
+    result = []
+    for volume in stored:
+        deployment = deployments.get(volume.deployment)
+        owners = volumes.owners(
+            deployment.workloads if deployment else (), volume.volume
+        )
+        names = {owner.name for owner in owners}
+        using = [
+            slot
+            for slot in assigned
+            if deployment_of(slot) == volume.deployment and workload_of(slot) in names
+        ]
+        last = users.get((volume.deployment, volume.volume), volume.slot)
+        result.append(
+            VolumeStatus(
+                deployment=volume.deployment,
+                volume=volume.volume,
+                slot=using[0] if using and last not in using else last,
+                # A manifest may mount an image's volume by its name.
+                from_image=bool(volume.slot) and not owners,
+            )
+        )
+    # If they do not all fit, those of deleted deployments matter least.
+    result.sort(key=lambda each: each.deployment not in deployments)
+    return tuple(result[:VOLUMES_MAX])
+
+
+class VolumeInventory:
+    """Lists volumes only when they may have changed: each listing starts Podman."""
+
+    def __init__(
+        self,
+        folder: Path,
+        list_volumes: Callable[[], Awaitable[Iterable[StoredVolume]]],
+        on_removed: Callable[[VolumeStatus], None],
+    ) -> None:
+        """Load the last inventory from the state folder."""
+        self._path = folder / FILE
+        self._list_volumes, self._on_removed = list_volumes, on_removed
+        self._known: tuple[VolumeStatus, ...] | None = None
+        self._listed: tuple[object, float] | None = None
+        with suppress(StoreError, msgspec.MsgspecError):
+            if content := checksum.read(self._path, at_most=FILE_MAX):
+                self._known = msgspec.json.decode(
+                    content, type=tuple[VolumeStatus, ...]
+                )
+
+    def invalidate(self) -> None:
+        """Have the next `read` ask Podman."""
+        self._listed = None
+
+    async def read(
+        self,
+        deployments: Mapping[str, Deployment],
+        slots: Iterable[str],
+        *,
+        activity: object,
+        now: float,
+    ) -> tuple[VolumeStatus, ...] | None:
+        """Return the volumes, the last known ones if Podman fails, or None.
+
+        ``activity`` is any value that changes whenever containers do.
+        """
+        listed = self._listed
+        if listed and listed[0] == activity and now - listed[1] < MAX_AGE:
+            return self._known
+        self._listed = (activity, now)
+        try:
+            async with asyncio.timeout(LIST_TIMEOUT):
+                stored = tuple(await self._list_volumes())
+        except (EdgeError, TimeoutError):
+            self._listed = None
+            return self._known
+        before = self._known
+        self._known = statuses(stored, before or (), deployments, slots)
+        existing = {(each.deployment, each.volume) for each in stored}
+        for volume in before or ():
+            if (volume.deployment, volume.volume) not in existing:
+                self._on_removed(volume)
+        if self._known != (before or ()):
+            with suppress(StoreError):  # a full disk must not stop reports
+                content = msgspec.json.encode(self._known)
+                await asyncio.to_thread(checksum.write, self._path, content)
+        return self._known

@@ -1,0 +1,86 @@
+"""Only data that a replica moved away from is called left behind."""
+
+import pytest
+from msgspec.structs import replace
+
+from hub.alerts import conditions
+from hub.alerts.situation import Situation
+from tests.support.builders import NOW
+from tests.support.stateful import Fleet, backup, database
+
+DB = "notes/db.1"
+
+
+def alerts(fleet):
+    found = conditions.look(Situation(view=fleet.state.view(NOW), now=NOW))
+    return [each for each in found if each.kind == "data-left-behind"]
+
+
+@pytest.mark.parametrize(
+    ("mounts", "name"), [({}, "notes/data@n1"), ({"volumes": ()}, "notes/db-1@n1")]
+)
+def test_a_failover_raises_an_event_and_an_alert(mounts, name):
+    fleet = Fleet(image_volumes=("db",) if mounts else ())
+    fleet.deploy(database(failover="available", **mounts))
+    assert alerts(fleet) == []
+    fleet.set_online("n1", is_online=False)
+    fleet.take_over(DB, "n2")
+    (alert,) = alerts(fleet)
+    assert (alert.subject, alert.advice) == (name, f"edgectl volumes reattach {name}")
+    (event,) = [each for each in fleet.events if each.kind == "data-left-behind"]
+    assert (event.subject, event.parts) == (DB, {"node": "n2", "peer": "n1"})
+
+
+def test_removing_the_volume_ends_the_alert():
+    fleet = Fleet()
+    fleet.deploy(database(failover="available"))
+    fleet.take_over(DB, "n2")
+    fleet.stored["n1"].clear()
+    fleet.settle()
+    assert alerts(fleet) == []
+
+
+def test_the_replica_that_moved_is_named_among_several():
+    fleet = Fleet()
+    fleet.deploy(database(failover="available", replicas=2))
+    fleet.take_over("notes/db.2", "n3")
+    assert [(e.slot, e.node) for e in fleet.state.left_behind] == [("notes/db.2", "n2")]
+
+
+def test_a_job_that_stays_does_not_hide_that_the_service_left():
+    fleet = Fleet()
+    fleet.deploy(backup(every="*", failover="none"), database(failover="available"))
+    fleet.take_over(DB, "n2")
+    assert "notes/data@n1" in fleet.left_behind()
+
+
+@pytest.mark.parametrize("is_user_known", [True, False])
+def test_scaling_down_leaves_nothing_behind(is_user_known):
+    fleet = Fleet()
+    fleet.deploy(database(replicas=3))
+    fleet.deploy(database(replicas=1))
+    if not is_user_known:
+        forget_users(fleet)
+    assert fleet.left_behind() == []
+
+
+def test_data_left_before_users_were_recorded_is_found():
+    fleet = Fleet()
+    fleet.deploy(database(failover="available"))
+    fleet.take_over(DB, "n2")
+    forget_users(fleet)
+    assert fleet.left_behind() == ["notes/data@n1"]
+
+
+def test_a_deleted_deployment_leaves_nothing_behind():
+    fleet = Fleet()
+    fleet.deploy(database(failover="available"))
+    fleet.take_over(DB, "n2")
+    fleet.delete()
+    assert fleet.left_behind() == []
+
+
+def forget_users(fleet):
+    for stored in fleet.stored.values():
+        stored.update({key: replace(each, slot="") for key, each in stored.items()})
+    fleet.settle()

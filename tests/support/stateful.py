@@ -1,0 +1,142 @@
+"""A hub's decisions over devices that create and report volumes."""
+
+from msgspec.structs import replace
+
+from edge.model import Volume, VolumeStatus
+from edge.names import deployment_of, workload_of
+from edge.placement import volumes
+from edge.trust import Accepted, judge
+from hub.fleet.devices import Presence
+from hub.intake import decision, decision_events
+from hub.placement import moves
+from hub.store.state import State
+from tests.support import builders
+from tests.support.builders import HUB, NOW, Device, signed
+from tests.support.fleets import heard
+
+DATA = (Volume(source="data", target="/data"),)
+
+
+def database(name="db", **changes):
+    """Return a service with a named volume and failover = "none"."""
+    return builders.workload(name, **{"volumes": DATA, **changes})
+
+
+def backup(**changes):
+    """Return a nightly job that reads the volume of `database`."""
+    defaults = {
+        "volumes": (Volume(source="data", target="/data", read_only=True),),
+        "run": builders.model.Run(at="0 2 * * *"),
+        "failover": "available",
+    }
+    return builders.workload("backup", **{**defaults, **changes})
+
+
+class Fleet:
+    """Three devices; each creates the volumes of what it is assigned."""
+
+    def __init__(self, *, reports_volumes=True, image_volumes=()):
+        """``image_volumes`` names the workloads whose image declares a VOLUME."""
+        self.devices = {name: Device(name) for name in ("n1", "n2", "n3")}
+        self.state = State(hub=HUB.public, ledger=builders.empty_ledger())
+        self.stored = {name: {} for name in self.devices}
+        self.reports_volumes, self.image_volumes = reports_volumes, image_volumes
+        self.claims = dict.fromkeys(self.devices, ())
+        self.events, self._versions = [], {}
+        for each in builders.enrolled(*self.devices.values()):
+            self._take(each)
+        self.settle()
+
+    def deploy(self, *workloads, name="notes", **changes):
+        """Sign the next revision, and let the hub and the devices act on it."""
+        version = self._next(name)
+        made = builders.deployment(name, version, workloads=workloads, **changes)
+        self._sign(made)
+
+    def delete(self, name="notes"):
+        """End a deployment."""
+        self._sign(builders.tombstone(name, self._next(name)))
+
+    def node(self, name, **changes):
+        """Sign a device's labels and scheduling."""
+        self._sign(builders.node(self.devices[name], self._next(name), **changes))
+
+    def set_online(self, name, *, is_online):
+        """Connect or disconnect a device."""
+        presence = Presence(is_online=is_online, at=NOW)
+        self.state.presence[self.devices[name].id] = presence
+        self.settle()
+
+    def take_over(self, slot, name):
+        """Have a neighbour report a slot in the next term, as after a failover."""
+        version = self.state.ledger.deployments[deployment_of(slot)].version
+        term = self.state.holdings[slot].term + 1
+        self.claims[name] = (builders.status(slot, version, term=term),)
+        self.settle()
+        self.claims[name] = ()
+
+    def crowd(self, name):
+        """Make a device the worst choice for any new replica."""
+        labels = {"crowded": name}
+        self.node(name, labels=labels)
+        self.deploy(builders.workload(replicas=3, require=labels), name=f"on-{name}")
+
+    def where(self, slot):
+        """Return the devices that a slot is assigned to."""
+        assignments = self.state.assignments.values()
+        return [a.node for a in assignments if slot in [p.slot for p in a.replicas]]
+
+    def left_behind(self):
+        """Return the names of the volumes that the hub calls left behind."""
+        return [each.name for each in self.state.left_behind]
+
+    def settle(self):
+        """Report and decide until nothing changes."""
+        for _ in range(5):
+            self._report()
+            made = decision.decide(self.state, NOW)
+            self.events += decision_events.of(self.state, made)
+            own = [decision.sign(each, HUB) for each in made.plan.assignments]
+            decision.apply(self.state, made, own)
+            if not made.plan.assignments:
+                return
+        raise AssertionError("the hub keeps moving replicas")
+
+    def _report(self):
+        for name, device in self.devices.items():
+            assignment = self.state.assignments.get(device.id)
+            for place in assignment.replicas if assignment else ():
+                self._create_volumes(name, place.slot)
+            stored = tuple(self.stored[name].values()) if self.reports_volumes else None
+            self.state.heard[device.id] = heard(
+                device, schemas=("10",), volumes=stored, replicas=self.claims[name]
+            )
+
+    def _create_volumes(self, node, slot):
+        asked = moves.workload_of(self.state.ledger.deployments, slot)
+        if asked is None:
+            return
+        deployment, workload = asked
+        for name in volumes.named(workload):
+            new = VolumeStatus(deployment=deployment.name, volume=name)
+            known = self.stored[node].setdefault((deployment.name, name), new)
+            if workload in volumes.owners(deployment.workloads, name):
+                self.stored[node][deployment.name, name] = replace(known, slot=slot)
+        if workload_of(slot) in self.image_volumes:
+            name = slot.partition("/")[2].replace(".", "-")
+            self.stored[node][deployment.name, name] = VolumeStatus(
+                deployment=deployment.name, volume=name, slot=slot, from_image=True
+            )
+
+    def _next(self, stream):
+        self._versions[stream] = self._versions.get(stream, 0) + 1
+        return self._versions[stream]
+
+    def _sign(self, document):
+        self._take(signed(document))
+        self.settle()
+
+    def _take(self, envelope):
+        verdict = judge(envelope, self.state.ledger, NOW)
+        assert isinstance(verdict, Accepted), verdict
+        self.state.take(verdict)
