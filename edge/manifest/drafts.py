@@ -50,6 +50,8 @@ class Draft:
     disk: str = ""
     """What a virtual machine boots from, as written; ``image`` is QEMU's then."""
     disk_line: int = field(default=0, compare=False)
+    has_default_failover: bool = field(default=False, compare=False)
+    """Whether the manifest leaves `failover` out."""
 
     @property
     def name(self) -> str:

@@ -141,6 +141,7 @@ def draft(name: str, table: Table, deployment: str) -> Draft:
         template=_regular(table, template),
         files=texts.files(table),
         line=table.place.at("qemu" if disk else "image").line,
+        has_default_failover="failover" not in table,
         disk_line=table.place.at("disk").line,
         ports_line=table.place.at("ports").line,
         is_exposed=sections.EXPOSED in table.items("serves", lambda each: each),

@@ -20,6 +20,7 @@ from edge.documents import schemas
 from edge.documents.voices import PLAN_MEMBERS_MAX
 from edge.legible import counted, few
 from edge.mqtt.events import TOO_OLD
+from edge.placement.left_behind import LeftBehind
 from edge.services import firewalls
 
 DAY = 86400.0
@@ -47,6 +48,7 @@ class Picture(Struct, frozen=True, kw_only=True):
     broker_problem: str = ""
     nodes: tuple[NodeRow, ...] = ()
     replicas: tuple[ReplicaRow, ...] = ()
+    left_behind: tuple[LeftBehind, ...] = ()
     alerts: tuple[AlertRow, ...] = ()
     quiet: Mapping[str, float] = field(default_factory=dict)
     """Site where somebody works → until when."""
@@ -272,6 +274,17 @@ def _replicas(picture: Picture) -> Iterator[Finding]:
         yield fine("replicas", f"{count}, all healthy" if picture.replicas else "none")
 
 
+def _volumes(picture: Picture) -> Iterator[Finding]:
+    for volume in picture.left_behind[:NAMED_MAX]:
+        remove = (
+            f"`edgectl volumes remove {volume.name}` deletes it if it is not needed"
+        )
+        yield problem("volumes", f"{volume.summary}; {remove}", volume.command)
+    if len(picture.left_behind) > NAMED_MAX:
+        text = f"and {len(picture.left_behind) - NAMED_MAX} more that were left behind"
+        yield problem("volumes", text, "edgectl volumes")
+
+
 def _overreach(picture: Picture) -> Iterator[Finding]:
     found = sorted(picture.overreaching.items())
     for name, why in found[:NAMED_MAX]:
@@ -356,6 +369,7 @@ _CHECKS: tuple[Callable[[Picture], Iterator[Finding]], ...] = (
     _voters,
     _overreach,
     _replicas,
+    _volumes,
     _alerts,
     _refusals,
 )

@@ -9,7 +9,7 @@ from edge.api.alerts import AlertRow
 from edge.ctl.commands import checkup
 from edge.ctl.commands.checkup import Picture
 from edge.ctl.failover import voting
-from edge.ctl.fleet import leftovers
+from edge.ctl.fleet import device_rows, leftovers
 from edge.ctl.fleet.fleet import OPERATOR_KEY, Fleet, open_fleet
 from edge.ctl.home import contexts, keys
 from edge.ctl.hub import web
@@ -95,6 +95,7 @@ def _look(opened: Fleet) -> Picture:
         broker_problem=_broker_problem(opened),
         nodes=rows.nodes,
         replicas=rows.replicas,
+        left_behind=device_rows.left_behind(rows.nodes, rows.replicas, opened.ledger),
         alerts=_alerts(opened),
         quiet=opened.ledger.quiet(opened.now()),
         events=hub.last_events(),

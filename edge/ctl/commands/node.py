@@ -8,12 +8,12 @@ import click
 from edge import trust
 from edge.ctl.commands.token import revocation
 from edge.ctl.deploy import watch
-from edge.ctl.fleet import approval
+from edge.ctl.fleet import approval, device_rows
 from edge.ctl.fleet.approval import Device
 from edge.ctl.fleet.fleet import DEVICES, Fleet, open_fleet
 from edge.ctl.options import DURATION, NODES, Chosen, shared
 from edge.ctl.output import tables, terminal
-from edge.ctl.output.exits import not_found
+from edge.ctl.output.exits import Ended, Exit, not_found
 from edge.ctl.rollout import draining
 from edge.ctl.secrets import registry_logins
 from edge.documents import Node, Scheduling
@@ -21,6 +21,7 @@ from edge.legible import few
 from edge.registry import access, refusals
 
 TIMEOUT = 120.0
+LEAVE = "use --leave-data to start it elsewhere with empty volumes"
 names = click.argument(
     "names", nargs=-1, required=True, metavar="NAME...", shell_complete=NODES
 )
@@ -51,9 +52,15 @@ def approve(chosen: Chosen, names: tuple[str, ...]) -> None:
 @click.argument("name", shell_complete=NODES)
 @click.argument("labels", nargs=-1, metavar="KEY=VALUE|KEY-...")
 @click.option("--site", help="Label all devices of a site; NAME is then a label, too.")
+@click.option("--yes", is_flag=True, help="Do not ask.")
 @shared
-def label(chosen: Chosen, name: str, labels: tuple[str, ...], site: str | None) -> None:
-    """Set labels (role=sensor) and remove them (role-)."""
+def label(
+    chosen: Chosen, name: str, labels: tuple[str, ...], site: str | None, *, yes: bool
+) -> None:
+    """Set labels (role=sensor) and remove them (role-).
+
+    Warns, and asks at a terminal, if a replica would have to leave its data behind.
+    """
     if site:
         labels = (name, *labels)
     elif not labels:
@@ -67,6 +74,11 @@ def label(chosen: Chosen, name: str, labels: tuple[str, ...], site: str | None) 
                 terminal.tell(f"{device.name} is labelled so already")
             else:
                 changed.append(word)
+        warnings = _data_warnings(opened, changed)
+        for warning in warnings:
+            terminal.tell(f"  warning: {warning}")
+        if warnings and not yes and sys.stdin.isatty():
+            click.confirm("Change the labels anyway?", abort=True, err=True)
         _hand_in(
             opened, changed, lambda word: tables.labels(word.labels) or "no labels"
         )
@@ -94,27 +106,55 @@ def uncordon(chosen: Chosen, names: tuple[str, ...]) -> None:
 @names
 @click.option("--wait", is_flag=True, help="Watch until nothing is left there.")
 @click.option("--timeout", type=DURATION, default=TIMEOUT, help="How long to watch.")
+@click.option(
+    "--leave-data",
+    is_flag=True,
+    help='Also move failover = "none" replicas; they start with empty volumes.',
+)
 @shared
 def drain(
-    chosen: Chosen, names: tuple[str, ...], *, wait: bool, timeout: float
+    chosen: Chosen,
+    names: tuple[str, ...],
+    *,
+    wait: bool,
+    timeout: float,
+    leave_data: bool,
 ) -> None:
     """Move what can move away from devices, and give them nothing new.
 
     What is `available` stays until a copy elsewhere is healthy; what is `strict` stops
-    before it starts elsewhere. Ends with 7 when --wait saw something stay.
+    before it starts elsewhere. A replica with failover = "none" that has data on the
+    device keeps running there. --wait then exits with 6, and with 7 if time runs out.
     """
     drained = frozenset(names)
     with open_fleet(chosen.context) as opened:
         opened.sync_trust()
         opened.fetch("deployment/")
-        rows = opened.hub.replicas()
+        rows, node_rows = opened.hub.replicas(), opened.hub.nodes()
         known = opened.ledger.deployments
-        _schedule(opened, names, "drained")
-        for each in draining.expectations(rows, drained, known):
+        current = device_rows.current(rows, known.values())
+        views = draining.as_drained(
+            device_rows.nodes(node_rows, opened.ledger), drained, leave_data=leave_data
+        )
+        staying = draining.staying(views, current, known, drained)
+        if staying and any(row.former_slots is None for row in node_rows):
+            problem = (
+                f"cannot drain: this hub would move {few(staying)} without its data"
+            )
+            raise Ended(Exit.ROLLOUT_FAILED, f"{problem}; upgrade it, or {LEAVE}")
+        _schedule(opened, names, "drained", leave_data=leave_data)
+        data = draining.data_of(views, current)
+        for each in draining.expectations(rows, drained, known, data, staying):
             terminal.tell(f"  {each}")
         if wait:
-            watch.until_left(opened.hub, drained, timeout)
-            terminal.tell(f"{', '.join(names)}: nothing is left there")
+            watch.until_left(opened.hub, drained, timeout, staying)
+    if staying:
+        problem = f"{', '.join(names)} still runs {few(staying)}; {LEAVE}"
+        if wait:
+            raise Ended(Exit.ROLLOUT_FAILED, f"cannot finish draining: {problem}")
+        terminal.tell(problem)
+    elif wait:
+        terminal.tell(f"{', '.join(names)}: nothing is left there")
 
 
 @node.command()
@@ -145,11 +185,30 @@ def revoke(chosen: Chosen, names: tuple[str, ...], *, yes: bool) -> None:
         terminal.tell(f"it held the login for {each}: change it there, then {command}")
 
 
-def _schedule(opened: Fleet, names: tuple[str, ...], scheduling: Scheduling) -> None:
+def _data_warnings(opened: Fleet, words: list[Node]) -> tuple[str, ...]:
+    """Return the replicas that new labels would part from their data."""
+    if not words:
+        return ()
+    opened.fetch("deployment/")
+    known = opened.ledger.deployments
+    current = device_rows.current(opened.hub.replicas(), known.values())
+    views = device_rows.nodes(opened.hub.nodes(), opened.ledger)
+    return draining.evicted(device_rows.with_labels(views, words), current, known)
+
+
+def _schedule(
+    opened: Fleet,
+    names: tuple[str, ...],
+    scheduling: Scheduling,
+    *,
+    leave_data: bool = False,
+) -> None:
     words = []
     for device in _find(opened, names):
-        word = approval.scheduled(_approved(opened, device), scheduling)
-        if device.node and device.node.scheduling == scheduling:
+        word = _approved(opened, device)
+        word = approval.scheduled(word, scheduling, leave_data=leave_data)
+        before = device.node
+        if before and (before.scheduling, before.labels) == (scheduling, word.labels):
             terminal.tell(f"{device.name} is {scheduling} already")
         else:
             words.append(word)

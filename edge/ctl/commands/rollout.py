@@ -18,6 +18,7 @@ from edge.ctl.output.exits import Ended, Exit, not_found
 from edge.ctl.rollout import control, old_versions, outcome, rollout_text
 from edge.ctl.rollout.control import Action
 from edge.documents import Control, Deployment
+from edge.placement import locality
 
 NAME = click.argument("name", shell_complete=DEPLOYMENTS)
 YES = click.option("--yes", is_flag=True, help="Do not ask.")
@@ -184,7 +185,7 @@ def _drafted(opened: Fleet, name: str, to: int | None, *, is_yes: bool) -> Draft
     terminal.tell(f"{name} {newest.version}: back to what version {number} said")
     content = Content(
         name=name,
-        workloads=old.workloads,
+        workloads=tuple(map(locality.without_moves, old.workloads)),
         together=old.together,
         stage=lambda made, fleet, back: undo.staged(
             msgspec.structs.replace(made, rollout=newest.rollout), fleet, back

@@ -5,7 +5,7 @@ import sys
 import click
 
 from edge.ctl.fleet.fleet import open_fleet
-from edge.ctl.options import Chosen, shared
+from edge.ctl.options import DURATION, Chosen, shared
 from edge.ctl.output import terminal
 from edge.ctl.output.exits import Ended, Exit
 from edge.ctl.remote import calling, volumes
@@ -52,6 +52,43 @@ def remove(chosen: Chosen, name: str, *, yes: bool) -> None:
         with calling.call(opened, row.node, "volume-remove", meant) as stream:
             stream.take()
     terminal.tell(f"{row.name} is gone")
+
+
+@listed.command()
+@click.argument("name", metavar="DEPLOYMENT/VOLUME@NODE")
+@click.option("--timeout", type=DURATION, help="How long to wait for the replica.")
+@click.option("--yes", is_flag=True, help="Do not ask.")
+@shared
+def reattach(chosen: Chosen, name: str, *, timeout: float | None, yes: bool) -> None:
+    """Move a replica back to the device of a volume that it left behind.
+
+    What the replica wrote in the meantime stays on its current device; nothing is
+    merged or deleted. This signs a new revision, and exits as `edgectl deploy` does.
+    """
+    from edge.ctl.deploy import delivery, watch
+    from edge.ctl.deploy import reattach as reattaching
+
+    meant, node = volumes.named(name)
+    if not node:
+        raise click.UsageError(f"name the device too: {meant.title}@NODE")
+    with open_fleet(chosen.context) as opened:
+        stock = volumes.ask(opened, [node], has_sizes=False)
+        row, hub = volumes.one(stock, meant), opened.hub
+        left = volumes.left_behind(stock, hub.nodes(), hub.replicas(), opened.ledger)
+        volume = next((each for each in left if each.name == row.name), None)
+        if volume is None:
+            problem = f"cannot reattach {row.name}: no replica moved away from it"
+            advice = "to use it, name it in `volumes` of a manifest"
+            raise Ended(Exit.FAILURE, f"{problem}; {advice}")
+        draft = reattaching.draft(opened, volume)
+        terminal.tell(
+            f"{volume.slot} moves from {volume.runs_on} back to {volume.node};"
+            f" what it wrote on {volume.runs_on} stays there"
+        )
+        if not yes and sys.stdin.isatty():
+            click.confirm("Move it?", abort=True, err=True)
+        delivery.hand_in(opened, draft)
+        watch.until_there(opened, draft.deployment, timeout, allow_unplaced=True)
 
 
 def _confirm(what: str) -> None:

@@ -11,7 +11,14 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 import msgspec
 
 from edge import documents, placement, trust
-from edge.ctl.deploy import calls, clashes, images, impact, rollout_limits
+from edge.ctl.deploy import (
+    calls,
+    clashes,
+    data_warnings,
+    images,
+    impact,
+    rollout_limits,
+)
 from edge.ctl.deploy import plan as plans
 from edge.ctl.deploy.clashes import Clash
 from edge.ctl.deploy.impact import Ground
@@ -55,6 +62,8 @@ class Content(msgspec.Struct, frozen=True, kw_only=True):
     """Image ID → `VOLUME` paths, for the images that were looked up."""
     is_compose: bool = False
     """Whether it comes from a Compose file, which was written for one machine."""
+    default_failover: frozenset[str] = frozenset()
+    """Workloads whose manifest does not set `failover`."""
     is_forced: bool = False
     """Whether it is signed anew although the newest version says the same."""
     refused: Callable[[Clash], EdgeError] = lambda found: EdgeError(found.problem)
@@ -203,6 +212,7 @@ def _planned(
     )
     plan = plans.make(before, deployment, placed, where, ground.runs)
     found = calls.told(impact.told(plan, ground), ledger.deployments, deployment)
+    found = data_warnings.added_to(found, ground, content.default_failover)
     return Draft(
         deployment=deployment,
         before=before,

@@ -156,6 +156,9 @@ def content(
         ),
         refused=lambda found: manifest.port_error(written, *found),
         together=written.together,
+        default_failover=frozenset(
+            each.name for each in written.workloads if each.has_default_failover
+        ),
         set=of,
         given=written.given,
         is_compose=written.section != "workload",

@@ -183,6 +183,7 @@ def _kind(node: str, now: str, *, is_same: bool) -> Kind:
 
 def _hopeless(after: Deployment, placed: Placement) -> tuple[str, ...]:
     running = {workload_of(slot) for slot in placed.places}
+    running |= {workload_of(each.slot) for each in placed.unplaced if each.waits_for}
     return tuple(
         each.name
         for each in after.workloads

@@ -4,7 +4,7 @@ Nothing depends on the watcher: whoever stops watching is told how to come back.
 """
 
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
 from functools import partial
 from typing import Generic, TypeVar
 
@@ -181,13 +181,15 @@ def until_gone(hub: Hub, name: str, version: int, timeout: float) -> None:
     raise _timed_out(f"deleting {name}", timeout, lines)
 
 
-def until_left(hub: Hub, nodes: frozenset[str], timeout: float) -> None:
-    """Return when nothing is left on drained devices that are heard of."""
+def until_left(
+    hub: Hub, nodes: frozenset[str], timeout: float, staying: Collection[str] = ()
+) -> None:
+    """Return when only ``staying`` slots are left on drained devices that are heard."""
     shown, deadline = Log(), time.monotonic() + timeout
     lines: tuple[str, ...] = ()
     while time.monotonic() < deadline:
         rows = hub.replicas()
-        left = draining.left(rows, nodes)
+        left = [row for row in draining.left(rows, nodes) if row.slot not in staying]
         if not left:
             return
         lines = draining.lines(draining.about(rows, (row.slot for row in left)))

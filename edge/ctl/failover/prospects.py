@@ -18,7 +18,7 @@ from edge.documents import Deployment
 from edge.legible import few
 from edge.model import Workload
 from edge.names import NodeName, Slot, deployment_of, replica_of, workload_of
-from edge.placement import Ask, Held, Load, NodeView, slot_kinds, together
+from edge.placement import Ask, Held, Load, NodeView, slot_kinds, together, volumes
 
 
 class Way(msgspec.Struct, frozen=True, kw_only=True):
@@ -181,6 +181,8 @@ def _prospect(
     ]
     if here and slot_kinds.is_bound(workload):
         yield "one on each device: nothing moves when a device is lost"
+    elif here and (services := _followed(outlook.deployment, workload)):
+        yield f"runs where {few(services)} runs, because they share a volume"
     elif here and workload.failover == "none":
         yield "failover none: when its device is lost, it stays down until that is back"
     else:
@@ -189,6 +191,11 @@ def _prospect(
             yield at + _on_site(site, slots, workload)
         if len(here) > SITES_MAX:
             yield f"and so on at {len(here) - SITES_MAX} more sites"
+
+
+def _followed(deployment: Deployment, job: Workload) -> list[str]:
+    services = volumes.followed_services(deployment.workloads, job)
+    return [] if deployment.together else [service.name for service in services]
 
 
 def _on_site(site: Site, slots: tuple[Slot, ...], workload: Workload) -> str:

@@ -89,9 +89,14 @@ def word(device: Device, version: int, scope: str, now: float) -> Node:
     )
 
 
-def scheduled(node: Node, scheduling: Scheduling) -> Node:
-    """Return the word with another scheduling."""
-    return msgspec.structs.replace(node, scheduling=scheduling)
+def scheduled(node: Node, scheduling: Scheduling, *, leave_data: bool = False) -> Node:
+    """Return the word with another scheduling; ``leave_data`` lasts until the next."""
+    from edge.placement.volumes import LEAVE_DATA
+
+    labels = {key: value for key, value in node.labels.items() if key != LEAVE_DATA}
+    if leave_data:
+        labels[LEAVE_DATA] = "true"
+    return msgspec.structs.replace(node, scheduling=scheduling, labels=labels)
 
 
 def labelled(node: Node, changes: Iterable[str]) -> Node:

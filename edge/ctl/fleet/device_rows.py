@@ -12,10 +12,11 @@ from msgspec.structs import replace
 from edge import placement
 from edge.api.nodes import NodeRow, ReplicaRow
 from edge.ctl.fleet import approval
-from edge.documents import Deployment, Scheduling
+from edge.documents import Deployment, Node, Scheduling
 from edge.model import Workload
-from edge.names import NodeName, SiteName, Slot
+from edge.names import FACT_PREFIX, NodeName, SiteName, Slot
 from edge.placement import Held, NodeView
+from edge.placement.left_behind import LeftBehind, find
 from edge.trust import Ledger
 
 
@@ -50,6 +51,20 @@ def relabelled(
     )
 
 
+def with_labels(views: Iterable[NodeView], words: Iterable[Node]) -> list[NodeView]:
+    """Return the devices that these node documents are about, with their labels."""
+    labels = {word.name: word.labels for word in words}
+    return [
+        replace(
+            view,
+            labels=labels[view.name]
+            | {k: v for k, v in view.labels.items() if k.startswith(FACT_PREFIX)},
+        )
+        for view in views
+        if view.name in labels
+    ]
+
+
 def current(
     rows: Iterable[ReplicaRow], deployments: Iterable[Deployment]
 ) -> dict[Slot, Held]:
@@ -67,6 +82,15 @@ def places(rows: Iterable[ReplicaRow], deployment: str) -> Mapping[Slot, NodeNam
         for row in rows
         if row.deployment == deployment and row.node and row.wanted
     }
+
+
+def left_behind(
+    node_rows: Iterable[NodeRow], replicas: Iterable[ReplicaRow], ledger: Ledger
+) -> tuple[LeftBehind, ...]:
+    """Return the volumes whose replica is assigned to another device."""
+    by_term = sorted(replicas, key=lambda row: row.term)  # two during a handover
+    assigned = {Slot(r.slot): NodeName(r.node) for r in by_term if r.node and r.wanted}
+    return find(ledger.deployments, nodes(node_rows, ledger), assigned)
 
 
 def running(
@@ -123,6 +147,8 @@ def _view(
         unlimited=row.unlimited,
         trouble=row.trouble,
         ports=facts.ports if facts else (),
+        volumes=row.volumes,
+        former_slots=tuple(map(Slot, row.former_slots or ())),
         # By the documents, or by the hub's word.
         sealed=frozenset((*held, *row.sealed)),
     )

@@ -1,22 +1,27 @@
 """The volumes of a fleet: only devices know them, so each is asked."""
 
 import re
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Iterable, Mapping, Sequence
 
 import msgspec
 from msgspec import Struct
+from msgspec.structs import replace
 
 from edge import names
+from edge.api.nodes import NodeRow, ReplicaRow, VolumeStatusRow
+from edge.ctl.fleet import device_rows
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.output import tables, units
 from edge.ctl.output.exits import Ended, Exit, not_found
 from edge.ctl.remote import inquiry
 from edge.legible import few
+from edge.placement.left_behind import LeftBehind
 from edge.remote.bodies import KeptVolume, KeptVolumes, ListVolumes, OfVolume
 from edge.trust import Ledger, authority
 
 PREFIX = "volume/"
 """Tells a volume from a workload, where both may stand."""
+LEFT_BEHIND = "left-behind"
 NAME = names.NAME.pattern
 SPELLING = re.compile(
     rf"(?:{PREFIX})?(?P<of>{NAME})/(?P<volume>{NAME})(?:@(?P<node>{NAME}))?"
@@ -32,7 +37,7 @@ class VolumeRow(Struct, frozen=True, kw_only=True):
     size: int | None
     """Bytes, None where they were not counted."""
     state: str
-    """``in-use``, ``unused``, or ``orphaned`` once its deployment is gone."""
+    """``in-use``, ``unused``, ``left-behind``, or ``orphaned`` (no deployment)."""
     used_by: tuple[str, ...]
     scope: str
     """Whose operators own it, beside those without a scope."""
@@ -75,7 +80,60 @@ def ask(opened: Fleet, nodes: Collection[str], *, has_sizes: bool) -> Stock:
     away = wanted - {each.name for each in rows if each.reporting}
     body = ListVolumes(has_sizes=has_sizes)
     heard = inquiry.ask_each(opened, sorted(wanted - away), "volumes", body)
-    return stock(heard, away, opened.ledger)
+    listed = stock(heard, away, opened.ledger)
+    if all(each.state != "unused" for each in listed.volumes):
+        return listed
+    return with_left_behind(listed, rows, opened.hub.replicas(), opened.ledger)
+
+
+def with_left_behind(
+    listed: Stock,
+    nodes: Sequence[NodeRow],
+    replicas: Sequence[ReplicaRow],
+    ledger: Ledger,
+) -> Stock:
+    """Return a listing in which data that a replica lost is not called ``unused``."""
+    left = {each.name for each in left_behind(listed, nodes, replicas, ledger)}
+    assigned = {row.slot for row in replicas if row.wanted}
+    for node in nodes:
+        for volume in node.volumes or ():
+            deployment = ledger.deployments.get(volume.deployment)
+            if deployment is None or not volume.from_image:
+                continue
+            # Its workload was renamed, or its replica now uses another volume.
+            workloads = {each.name for each in deployment.workloads}
+            if (
+                volume.slot in assigned
+                or names.workload_of(volume.slot) not in workloads
+            ):
+                left.add(f"{volume.deployment}/{volume.volume}@{node.name}")
+    rows = (
+        replace(row, state=LEFT_BEHIND)
+        if row.state == "unused" and row.name in left
+        else row
+        for row in listed.volumes
+    )
+    return replace(listed, volumes=tuple(rows))
+
+
+def left_behind(
+    listed: Stock,
+    nodes: Iterable[NodeRow],
+    replicas: Iterable[ReplicaRow],
+    ledger: Ledger,
+) -> tuple[LeftBehind, ...]:
+    """Return the volumes whose replica moved; older devices only list their volumes."""
+    by_node: dict[str, list[VolumeStatusRow]] = {}
+    for row in listed.volumes:
+        volume = VolumeStatusRow(deployment=row.deployment, volume=row.volume)
+        by_node.setdefault(row.node, []).append(volume)
+    complete = (
+        replace(node, volumes=tuple(by_node.get(node.name, ())))
+        if node.volumes is None
+        else node
+        for node in nodes
+    )
+    return device_rows.left_behind(complete, replicas, ledger)
 
 
 def stock(heard: inquiry.Inquiry, away: Collection[str], ledger: Ledger) -> Stock:

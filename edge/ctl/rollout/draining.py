@@ -4,18 +4,25 @@ The hub and the devices do it (`hub.placement.moves`, `node.failover.decide`); t
 only tells of it.
 """
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from types import MappingProxyType
 
+from msgspec.structs import replace
+
+from edge import placement
 from edge.api.nodes import ReplicaRow
 from edge.documents import Deployment
 from edge.legible import counted, few
 from edge.model import Failover
+from edge.names import Slot, deployment_of
+from edge.placement import Held, NodeView, sizes, slot_kinds, together, volumes
 
 WAYS: Mapping[Failover, str] = {
     "available": "stays until a copy elsewhere is healthy",
     "strict": "stops here before it starts elsewhere",
     "none": "ends here and starts where the hub finds a place",
 }
+NO_DATA: Mapping[str, Sequence[str]] = MappingProxyType({})
 EVERYWHERE = "ends here: there is one on each device that is not drained"
 
 
@@ -23,13 +30,94 @@ def expectations(
     rows: Iterable[ReplicaRow],
     names: frozenset[str],
     deployments: Mapping[str, Deployment],
+    data: Mapping[str, Sequence[str]] = NO_DATA,
+    staying: Collection[str] = (),
 ) -> tuple[str, ...]:
-    """Return a sentence for each replica on the devices that are drained."""
-    return tuple(
-        f"{row.deployment}/{row.replica} on {row.node} {_way(row, deployments)}"
-        for row in rows
-        if row.node in names and row.wanted
-    )
+    """Return a sentence for each replica on the devices that are drained.
+
+    ``data`` is from `data_of`, ``staying`` from `staying`.
+    """
+    sentences = []
+    for row in rows:
+        if row.node not in names or not row.wanted:
+            continue
+        subject = f"{row.deployment}/{row.replica} on {row.node}"
+        stored = few(data.get(row.slot, ()))
+        if row.slot in staying:
+            why = (
+                f"its data is in {stored}" if stored else "it runs beside one with data"
+            )
+            sentences.append(f"{subject} stays there: {why}")
+            continue
+        sentences.append(f"{subject} {_way(row, deployments)}")
+        if stored:
+            sentences.append(f"warning: {subject} leaves its data in {stored} behind")
+    return tuple(sentences)
+
+
+def as_drained(
+    nodes: Iterable[NodeView], names: frozenset[str], *, leave_data: bool
+) -> tuple[NodeView, ...]:
+    """Return the fleet as it will be once these devices are drained."""
+    result = []
+    for node in nodes:
+        labels = {k: v for k, v in node.labels.items() if k != volumes.LEAVE_DATA}
+        labels |= {volumes.LEAVE_DATA: "true"} if leave_data else {}
+        drained = replace(node, scheduling="drained", labels=labels)
+        result.append(drained if node.name in names else node)
+    return tuple(result)
+
+
+def data_of(
+    nodes: Iterable[NodeView], current: Mapping[Slot, Held]
+) -> dict[str, tuple[str, ...]]:
+    """Return the volumes of each replica that could move away from ``nodes``."""
+    by_name = {node.name: node for node in nodes}
+    return {
+        slot: volumes.data_on(by_name[held.node], slot, held.workload)
+        for slot, held in current.items()
+        if held.node in by_name and not slot_kinds.is_bound(held.workload)
+    }
+
+
+def staying(
+    nodes: Iterable[NodeView],
+    current: Mapping[Slot, Held],
+    deployments: Mapping[str, Deployment],
+    names: frozenset[str],
+) -> tuple[Slot, ...]:
+    """Return the replicas that the hub leaves on drained devices, with their data."""
+    here = {slot: held for slot, held in current.items() if held.node in names}
+    counts = sizes.of(current)
+    asked = [
+        sizes.fixed(deployments[name], counts) for name in set(map(deployment_of, here))
+    ]
+    places = placement.assign(asked, nodes, current).places
+    return tuple(slot for slot in sorted(here) if places.get(slot) in names)
+
+
+def evicted(
+    nodes: Iterable[NodeView],
+    current: Mapping[Slot, Held],
+    deployments: Mapping[str, Deployment],
+) -> tuple[str, ...]:
+    """Return the replicas with data that relabelled ``nodes`` may no longer run."""
+    by_name = {node.name: node for node in nodes}
+    warnings = []
+    for slot, held in sorted(current.items()):
+        node = by_name.get(held.node)
+        if node is None or slot_kinds.is_bound(held.workload):
+            continue
+        data = volumes.data_on(node, slot, held.workload)
+        group = together.company(deployments[deployment_of(slot)], held.workload)
+        if data and any(
+            placement.eligible(each, site=node.site, labels=node.labels)
+            for each in group
+        ):
+            warnings.append(
+                f"{slot} has to leave {node.name}; its data in {few(data)} stays there"
+            )
+    return tuple(warnings)
 
 
 def left(rows: Iterable[ReplicaRow], names: frozenset[str]) -> tuple[ReplicaRow, ...]:

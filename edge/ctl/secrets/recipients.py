@@ -143,10 +143,12 @@ def _places(
     nodes: Iterable[NodeView],
     current: Mapping[Slot, Held],
 ) -> Iterable[NodeName]:
-    """Return where placement puts the workload, beside all others."""
+    """Return where placement puts the workload, or will once its data is available."""
     found = placement.assign([deployment], nodes, current)
     its = workload.name
-    return [name for slot, name in found.places.items() if workload_of(slot) == its]
+    awaited = {each.slot: each.waits_for for each in found.unplaced if each.waits_for}
+    places = {**found.places, **awaited}
+    return [name for slot, name in places.items() if workload_of(slot) == its]
 
 
 def _chosen(
@@ -160,6 +162,8 @@ def _chosen(
     company = together.company(deployment, workload)
     each_once = tuple(msgspec.structs.replace(each, replicas=1) for each in company)
     asked = msgspec.structs.replace(deployment, workloads=each_once)
+    # Nor is data: a replica would wait for the device that has it, and choose no other.
+    nodes = [msgspec.structs.replace(e, volumes=(), former_slots=()) for e in nodes]
     for _ in range(count):
         rest = [node for node in nodes if node.name not in chosen]
         found = placement.assign([asked], rest, {})

@@ -1,0 +1,120 @@
+"""Warnings about data that a deploy would leave behind."""
+
+from collections.abc import Collection, Iterator
+
+from msgspec.structs import replace
+
+from edge.ctl.deploy.impact import Ground
+from edge.ctl.deploy.plan import Change, Plan
+from edge.documents import Deployment
+from edge.legible import few
+from edge.model import Workload
+from edge.names import NodeName, replica_of, workload_of
+from edge.placement import Held, locality, volumes
+
+
+def added_to(plan: Plan, ground: Ground, default_failover: Collection[str]) -> Plan:
+    """Return a plan with them; ``default_failover`` workloads do not set `failover`."""
+    warnings = (
+        *plan.warnings,
+        *_implicit_failover(ground, default_failover),
+        *_moved(ground, plan.changes),
+        *_removed(ground, plan.changes),
+        *_split(ground.after, plan.changes),
+    )
+    return replace(plan, warnings=warnings)
+
+
+def _implicit_failover(ground: Ground, names: Collection[str]) -> Iterator[str]:
+    workloads = ground.after.workloads
+    for workload in workloads:
+        if workload.name not in names or workload.failover == "none":
+            continue
+        data = (
+            *volumes.writable(workload),
+            *ground.image_volumes.get(workload.name, ()),
+        )
+        if data and not volumes.followed_services(workloads, workload):
+            yield (
+                f"{workload.name} writes to {few(data)} and does not set `failover`: if"
+                " its device fails or is drained, it starts on another one WITHOUT"
+                ' that data. Set failover = "none" to keep it with its data, or'
+                ' failover = "available" to accept this'
+            )
+
+
+def _moved(ground: Ground, changes: Collection[Change]) -> Iterator[str]:
+    """Warn of replicas that are placed on a device other than that of their data."""
+    placed = [change for change in changes if change.kind in {"new", "moved"}]
+    if not placed:
+        return
+    before = ground.before.workloads if ground.before else ()
+    current = {
+        change.slot: Held(node=NodeName(change.before), workload=workload)
+        for change in changes
+        for workload in before
+        if change.before and workload.name == change.workload
+    }
+    workloads = {each.name: each for each in ground.after.workloads}
+    index = locality.VolumeIndex(ground.nodes, current, {ground.after.name: workloads})
+    for change in placed:
+        workload = workloads[change.workload]
+        if volumes.followed_services(workloads.values(), workload):
+            continue
+        name = index.last_location(change.slot, workload)
+        if name is not None and name != change.node:
+            yield (
+                f"{replica_of(change.slot)} starts on {change.node} without the data"
+                f" that it has on {name}"
+            )
+
+
+def _removed(ground: Ground, changes: Collection[Change]) -> Iterator[str]:
+    """Warn of the image volumes of workloads that are renamed or removed."""
+    remaining = {each.name for each in ground.after.workloads}
+    mounted = {name for each in ground.after.workloads for name in volumes.named(each)}
+    gone = {
+        change.slot: change.before
+        for change in changes
+        if change.before and change.workload not in remaining
+    }
+    has_new = any(change.kind == "new" for change in changes)
+    for node in ground.nodes.values() if gone or has_new else ():
+        for volume in node.volumes or ():
+            is_own = volume.from_image and volume.deployment == ground.after.name
+            is_lost = workload_of(volume.slot) not in remaining
+            is_recent = volume.slot in gone or (
+                has_new and volume.slot in node.former_slots
+            )
+            if is_own and is_lost and is_recent and volume.volume not in mounted:
+                yield (
+                    f"{replica_of(volume.slot)} no longer exists, and its data stays"
+                    f" behind in {volume.deployment}/{volume.volume}@{node.name}. If"
+                    " you renamed the workload, mount that volume by name:"
+                    f' volumes = ["{volume.volume}:PATH"]'
+                )
+    for slot, name in gone.items():
+        node_view = ground.nodes.get(NodeName(name))
+        paths = ground.old_image_volumes.get(workload_of(slot), ())
+        if paths and node_view is not None and node_view.volumes is None:
+            yield (
+                f"{replica_of(slot)} no longer exists, and the older edge-node on"
+                f" {name} deletes its data in {few(paths)}; upgrade that device first"
+            )
+
+
+def _split(deployment: Deployment, changes: Collection[Change]) -> Iterator[str]:
+    """Warn of services that name the same volume and have no device in common."""
+    hosts: dict[str, set[str]] = {}
+    for change in changes:
+        if change.node:
+            hosts.setdefault(change.workload, set()).add(change.node)
+    services: list[Workload] = [e for e in deployment.workloads if e.name in hosts]
+    for position, one in enumerate(services):
+        for other in services[position + 1 :]:
+            shared = sorted(volumes.named(one) & volumes.named(other))
+            if shared and hosts[one.name].isdisjoint(hosts[other.name]):
+                yield (
+                    f"{one.name} and {other.name} run on different devices, so each has"
+                    f" its own {few(shared)}; `together = true` keeps them on one"
+                )

@@ -1,0 +1,63 @@
+"""Drafts the revision that moves a replica back to a volume it left behind.
+
+A device gives a replica up only for a reason that an operator signed. So this signs the
+current revision again, unchanged but for the one move.
+"""
+
+from msgspec.structs import replace
+
+from edge import placement
+from edge.ctl.deploy import drafting
+from edge.ctl.deploy.drafting import Content, Draft
+from edge.ctl.fleet.fleet import Fleet
+from edge.ctl.output.exits import Ended, Exit
+from edge.names import deployment_of, workload_of
+from edge.placement import Load, locality
+from edge.placement.left_behind import LeftBehind
+
+
+def draft(opened: Fleet, volume: LeftBehind) -> Draft:
+    """Return the next revision; raise `Ended` if it would not move the replica."""
+    name = deployment_of(volume.slot)
+    current = opened.ledger.deployments[name]
+    rows = drafting.learn(opened, name, current.workloads)
+    problem = f"cannot reattach {volume.name}"
+    if any(
+        r.deployment == name and 0 < r.wanted < current.version for r in rows.replicas
+    ):
+        state = f"revision {current.version} does not run everywhere yet"
+        advice = f"see `edgectl rollout status {name}`"
+        raise Ended(Exit.FAILURE, f"{problem}: {state}; {advice}")
+    revision = opened.memory.next_version(current.stream)
+    workloads = tuple(
+        locality.with_move(workload, volume.slot, volume.node, revision)
+        if workload.name == workload_of(volume.slot)
+        else workload
+        for workload in map(locality.without_moves, current.workloads)
+    )
+    content = Content(
+        name=name,
+        workloads=workloads,
+        together=current.together,
+        # Without a revision to fall back to, it applies at once instead of in waves.
+        stage=lambda made, _fleet, _back: replace(made, rollout=current.rollout),
+    )
+    drafted = drafting.draft(opened, content, rows, is_dry=False)
+    places = {change.slot: change.node for change in drafted.plan.changes}
+    if places.get(volume.slot) != volume.node:
+        why = _refusal(drafted, volume)
+        state = f"{volume.slot} cannot run on {volume.node}: {why}"
+        raise Ended(Exit.FAILURE, f"{problem}: {state}; nothing was changed")
+    return drafted
+
+
+def _refusal(drafted: Draft, volume: LeftBehind) -> str:
+    """Return why the device of a volume cannot take its replica."""
+    load, deployment = Load(), drafted.deployment
+    for slot, held in drafted.ground.others.items():
+        if held.node == volume.node:
+            load.add(slot, held.workload)
+    workloads = {each.name: each for each in deployment.workloads}
+    ask = placement.ask(deployment, workloads[workload_of(volume.slot)])
+    why = placement.reason(ask, drafted.ground.nodes[volume.node], load)
+    return why or f"other replicas of {deployment.name} need its ports or memory"
