@@ -108,6 +108,12 @@ def _private(summary: str, schema: object, *parameters: Object) -> Object:
     }
 
 
+def _unscoped(summary: str, schema: object, *parameters: Object) -> Object:
+    """Describe a route that refuses operators with a scope."""
+    described = _private(summary, schema, *parameters)
+    return described | {"responses": _responses(schema, 400, 401, 403, 404)}
+
+
 def _called(summary: str, schema: object, *parameters: Object) -> Object:
     """Describe what a device answers: it may be away, or too old for that."""
     described = _private(summary, schema, NAME, *parameters)
@@ -331,9 +337,9 @@ PATHS: Object = {
     },
     "/v1/links": {
         "get": _private("Links by which phones and walls see the fleet", Links),
-        "post": _private_post("Make a link", LinkWish, LinkMade, 409, 413),
+        "post": _private_post("Make a link", LinkWish, LinkMade, 403, 409, 413),
     },
-    "/v1/links/{name}": {"delete": _private("End a link", Links, NAME)},
+    "/v1/links/{name}": {"delete": _unscoped("End a link", Links, NAME)},
     "/v1/packages": {"get": _public("Packages for devices, by file name", Packages)},
     "/v1/packages/{name}": {
         "get": {

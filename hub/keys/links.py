@@ -1,8 +1,8 @@
 """Who may look at the fleet by a link: the screen on a wall, a phone.
 
 The hub keeps a digest of the secret in a link, never the secret. A link shows, and
-changes nothing. It ends on its day, when it is revoked, and when root no longer names
-the operator who made it.
+changes nothing. It ends on its day, when it is revoked, and when the operator who made
+it is removed or has a scope.
 
 ``now`` is seconds since the epoch; secrets come as arguments.
 """
@@ -15,6 +15,7 @@ import msgspec
 from edge.api.links import LinkRow, Shows
 from edge.trust import Ledger
 from edge.web import pages
+from hub.keys import readers
 
 KEPT = "links"
 """The key of the database's value that holds them."""
@@ -56,7 +57,7 @@ def good(
     links: Sequence[GuestLink], ledger: Ledger, now: float
 ) -> tuple[GuestLink, ...]:
     """Return the links that let somebody in now, by name."""
-    keys = {each.key for each in ledger.trust.operators} if ledger.trust else set()
+    keys = readers.unscoped_keys(ledger)
     found = (each for each in links if each.ends_at > now and each.key in keys)
     return tuple(sorted(found, key=lambda each: each.name))
 

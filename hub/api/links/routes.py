@@ -1,4 +1,4 @@
-"""Links to the dashboard over HTTPS: made, listed and revoked by operators."""
+"""Links to the dashboard over HTTPS: only unscoped operators make and revoke them."""
 
 import base64
 import secrets
@@ -11,11 +11,13 @@ from starlette.routing import Route
 
 from edge.api.links import LinkMade, Links, LinkWish
 from edge.errors import RequestError
+from edge.trust import Ledger
 from hub.api import requests
 from hub.api.requests import BAD_REQUEST, NOT_FOUND
 from hub.fleet.rates import Hold, Shares
+from hub.intake.submitted import FORBIDDEN
 from hub.intake.writer import Desk
-from hub.keys import links
+from hub.keys import links, readers
 from hub.keys.links import GuestLink
 
 WISH_MAX = 4096  # bytes
@@ -51,6 +53,7 @@ class LinkRoutes:
 
     async def make(self, request: Request) -> Response:
         """Make a link; its address is told this once."""
+        operator = require_unscoped(request, self._desk.state.ledger, "make a link")
         if not self._url:
             problem = "this hub shows no pages to phones and walls: set `dashboard`"
             raise RequestError(
@@ -69,16 +72,17 @@ class LinkRoutes:
         )
         await self._desk.keep(links.KEPT, lambda _: self._with(link))
         text = f"a link shows {link.shows}: who has it may look"
-        self._desk.tell("link", link.name, text)
+        self._desk.tell("link", link.name, text, operator=operator)
         made = LinkMade(url=f"{self._url}{ENTER}{secret}", ends_at=link.ends_at)
         return requests.as_json(made)
 
     async def revoke(self, request: Request) -> Response:
         """End a link; who looks by it sees no more."""
+        operator = require_unscoped(request, self._desk.state.ledger, "revoke a link")
         name = request.path_params["name"]
         await self._desk.keep(links.KEPT, lambda _: self._without(name))
         self._desk.changes.notify()
-        self._desk.tell("link", name, "the link was revoked")
+        self._desk.tell("link", name, "the link was revoked", operator=operator)
         return await self.list(request)
 
     def _good(self) -> tuple[GuestLink, ...]:
@@ -103,6 +107,15 @@ class LinkRoutes:
                 NOT_FOUND, "not-found", f"there is no link {name[:63]!r}"
             )
         return links.written(rest)
+
+
+def require_unscoped(request: Request, ledger: Ledger, action: str) -> str:
+    """Return the name of the request's operator; refuse one that has a scope."""
+    key = request.state.operator
+    if key not in readers.unscoped_keys(ledger):
+        problem = f"only an operator without a scope may {action}: it covers every site"
+        raise RequestError(FORBIDDEN, "out-of-scope", problem)
+    return readers.operator_name(ledger, key)
 
 
 async def _wish(request: Request) -> LinkWish:

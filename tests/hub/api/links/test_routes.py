@@ -3,11 +3,12 @@ from pathlib import Path
 
 import pytest
 
+from edge.documents import Scope
 from edge.trust import Ledger
 from hub.api.routes import Api, Word
 from hub.intake.writer import Desk
 from hub.keys import links
-from tests.support import desks
+from tests.support import builders, desks
 from tests.support.asgi import Answer
 from tests.support.operators import Operator
 
@@ -103,3 +104,42 @@ async def test_without_an_address_there_is_no_link(client: Operator) -> None:
 def test_a_fleet_without_trust_has_no_links() -> None:
     """Before a hub was adopted."""
     assert links.good((), Ledger(fleet="", anchor=""), 0.0) == ()
+
+
+async def set_scope(desk: Desk, version: int, scope: Scope) -> Operator:
+    """Have root give the operator bob a scope, and log bob in."""
+    operators = (builders.operator(), builders.operator("bob", scope=scope))
+    trust = desks.trust_for(desk.identity, version, operators=operators)
+    assert (await desks.post(desk, builders.signed(trust))).status == 200
+    bob = await operator(desk)
+    await bob.log_in(builders.signing_key("bob"))
+    return bob
+
+
+async def test_a_scoped_operator_cannot_make_or_revoke_links(client: Operator) -> None:
+    """A link shows every site."""
+    await client.ask("POST", "/v1/links", WISH)
+    bob = await set_scope(client.desk, 2, Scope(name="bob", sites=("lab",)))
+    made = await bob.ask("POST", "/v1/links", b'{"name": "mine", "lasts": 60}')
+    revoked = await bob.ask("DELETE", "/v1/links/kitchen")
+    assert problem(made) == problem(revoked) == (403, "out-of-scope")
+    assert [row["name"] for row in (await bob.get("/v1/links")).json["links"]] == [
+        "kitchen"
+    ]
+
+
+async def test_a_stored_link_of_a_scoped_operator_is_invalid(client: Operator) -> None:
+    """An earlier release accepted it, or the operator got the scope later."""
+    bob = await set_scope(client.desk, 2, Scope())
+    assert (await bob.ask("POST", "/v1/links", WISH)).status == 200
+    await set_scope(client.desk, 3, Scope(name="bob", sites=("lab",)))
+    assert (await client.get("/v1/links")).json == {"links": []}
+
+
+async def test_link_events_name_the_operator(client: Operator) -> None:
+    """The event log is the only record of who shared the fleet's pages."""
+    bob = await set_scope(client.desk, 2, Scope())
+    await bob.ask("POST", "/v1/links", WISH)
+    await client.ask("DELETE", "/v1/links/kitchen")
+    events = [each for each in client.desk.backlog.events if each.kind == "link"]
+    assert [each.operator for each in events] == ["bob", "operator"]

@@ -1,0 +1,27 @@
+"""Whose approval lets a link, metrics token or MQTT certificate read the fleet.
+
+All three show every site, so they are valid only while the operator who made them is
+in the fleet and has no scope. An expired operator key does not end them.
+"""
+
+from collections.abc import Collection
+
+from edge.trust import Ledger, authority
+
+
+def unscoped_keys(ledger: Ledger) -> frozenset[str]:
+    """Return the keys of the current operators that have no scope."""
+    operators = ledger.trust.operators if ledger.trust else ()
+    return frozenset(o.key for o in operators if authority.is_fleet_wide(o.scope))
+
+
+def is_approved(ledger: Ledger, signers: Collection[str]) -> bool:
+    """Return whether these signers may still grant read access to every site."""
+    has_unscoped = not unscoped_keys(ledger).isdisjoint(signers)
+    return has_unscoped and authority.may_sign_today(ledger, signers)
+
+
+def operator_name(ledger: Ledger, key: str) -> str:
+    """Return the name of a current or former operator, "" for an unknown key."""
+    operator = ledger.operators.get(key)
+    return operator.name if operator else ""
