@@ -235,7 +235,17 @@ def _restore(options: argparse.Namespace, chosen: Settings) -> int:
     chosen = settings.load(os.environ, new, found.get(FILE, b""))
     if any(flags.values()):
         found[FILE] = settings.render(chosen).encode()
-    backup.restore(options.file, chosen.state / DATABASE, found, chosen.database)
+    revoked = backup.restore(
+        options.file,
+        chosen.state / DATABASE,
+        found,
+        chosen.database,
+        revoke_at=None if options.keep_access else time.time(),
+    )
+    if revoked:
+        why = "the backup cannot show which credentials were revoked after it was made"
+        advice = "create those you still need again, or restore with --keep-access"
+        print(f"warning: {why}; {advice}", *revoked, sep="\n  ", file=sys.stderr)
     told = f"restored the hub in {chosen.state}, for {chosen.url}"
     if chosen.database:
         told += "; a fleet that was in its database stays as it is"

@@ -46,6 +46,12 @@ def parser() -> argparse.ArgumentParser:
     backup.add_argument("file", type=Path, help="as secret as the hub's keys")
     restore = commands.add_parser("restore", help="make a hub again from a backup")
     restore.add_argument("file", type=Path, help="what `edge-hub backup` wrote")
+    restore.add_argument(
+        "--keep-access",
+        action="store_true",
+        help="do not revoke dashboard links, metrics tokens and MQTT certificates; "
+        "safe only if none was revoked since the backup, as when moving a hub",
+    )
     certificate = commands.add_parser(
         "certificate", help="take the certificate that browsers are shown"
     )

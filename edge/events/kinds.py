@@ -20,6 +20,7 @@ class Kind(Struct, frozen=True):
 
 KINDS: Mapping[str, Kind] = {
     "accepted": Kind("both", "A signed document was judged, and counts from now on."),
+    "access": Kind("hub", "MQTT certificates, metrics tokens or links were revoked."),
     "action": Kind("device", "It does something about a container or an image."),
     "alarm": Kind("hub", "One key on two machines, or a disk that was restored."),
     "alert": Kind("hub", "An alert began or ended."),

@@ -9,12 +9,14 @@ from collections.abc import Callable
 from starlette.requests import Request
 from starlette.responses import Response
 
+from edge.api.access import RevokedIntegrations
 from edge.errors import RequestError
-from hub.api import rows
+from hub.api import requests, rows
 from hub.api.requests import UNAUTHORISED
 from hub.intake.writer import Desk
 from hub.integrations import metrics, tokens
 from hub.integrations.exposition import CONTENT_TYPE, Exposition
+from hub.store.credentials import REVOKED_TOKENS
 
 AT_ONCE = 50
 """Devices until somebody else has a turn: about 5 ms."""
@@ -34,13 +36,20 @@ class Metrics:
     async def answer(self, request: Request) -> Response:
         """Return the metrics to whoever shows a token."""
         scheme, _, token = request.headers.get("authorization", "").partition(" ")
-        ledger = self._desk.state.ledger
-        if scheme.lower() != "bearer" or not tokens.reader(token.strip(), ledger):
+        ledger, revoked = self._desk.state.ledger, self._desk.kept(REVOKED_TOKENS)
+        reader = tokens.reader(token.strip(), ledger, revoked)
+        if scheme.lower() != "bearer" or not reader:
             self._admit(request)
             problem = "no integration has this token: see `edgectl integrations`"
             raise RequestError(UNAUTHORISED, "no-token", problem)
         found = await self._exposition()
         return Response("".join(found.text()), headers={"Content-Type": CONTENT_TYPE})
+
+    async def revoked(self, _request: Request) -> Response:
+        """Return the enabled integrations whose token is refused."""
+        ledger, revoked = self._desk.state.ledger, self._desk.kept(REVOKED_TOKENS)
+        names = tokens.revoked_names(ledger, revoked)
+        return requests.as_json(RevokedIntegrations(names=names))
 
     async def _exposition(self) -> Exposition:
         found, view = Exposition(), self._desk.state.view(self._desk.clock())

@@ -12,6 +12,7 @@ from msgspec import Meta
 
 from edge import envelope
 from edge.api import schemas
+from edge.api.access import Certificates, RevokedIntegrations
 from edge.api.alerts import Alerts
 from edge.api.broker import BrokerChecks
 from edge.api.calls import Inbound, Outbound, Passed
@@ -340,6 +341,13 @@ PATHS: Object = {
         "post": _private_post("Make a link", LinkWish, LinkMade, 403, 409, 413),
     },
     "/v1/links/{name}": {"delete": _unscoped("End a link", Links, NAME)},
+    "/v1/certificates": {"get": _private("Read-only MQTT certificates", Certificates)},
+    "/v1/certificates/{name}": {
+        "delete": _unscoped("Revoke the certificates of a name", Certificates, NAME)
+    },
+    "/v1/integrations/revoked": {
+        "get": _private("Integrations whose token is refused", RevokedIntegrations)
+    },
     "/v1/packages": {"get": _public("Packages for devices, by file name", Packages)},
     "/v1/packages/{name}": {
         "get": {

@@ -43,6 +43,7 @@ from edge.names import is_name
 from edge.rates import Rate
 from hub.api import openapi, packages, requests, rollout_rows, rows, telemetry_rows
 from hub.api.broker.routes import BrokerRoutes
+from hub.api.links.certificates import CertificateRoutes
 from hub.api.links.routes import LinkRoutes
 from hub.api.metrics_route import Metrics
 from hub.api.polling import Pages, Poll
@@ -114,6 +115,7 @@ class Api:
     def _routes(self) -> list[Route]:
         scraped = Metrics(self._desk, self._word.version, self._admit)
         broker = BrokerRoutes(self._desk, self._admit)
+        certificates = CertificateRoutes(self._desk)
         guarded = self.guarded
         return [
             Route("/v1/hub", self.hub),
@@ -147,6 +149,13 @@ class Api:
             Route("/v1/alerts", guarded(self.alerts)),
             Route("/v1/counters", guarded(self.counters)),
             *LinkRoutes(self._desk, self._word.dashboard).routes(guarded),
+            Route("/v1/certificates", guarded(certificates.list)),
+            Route(
+                "/v1/certificates/{name}",
+                guarded(certificates.revoke),
+                methods=["DELETE"],
+            ),
+            Route("/v1/integrations/revoked", guarded(scraped.revoked)),
             Route("/v1/packages", self.packages),
             Route("/v1/packages/{name}", self.package),
             Route("/metrics", scraped.answer),

@@ -20,7 +20,7 @@ from hub.broker import access, mosquitto_config
 from hub.broker.mosquitto_config import ACL, CA, CERTIFICATE, CONFIG, CRL, KEY
 from hub.broker.products import ejabberd, emqx, hivemq, mosquitto, vernemq
 from hub.broker.products.grants import Installation
-from hub.keys import authority, enrolment
+from hub.keys import authority
 from hub.keys.identity import SERVER_FOR, Identity
 from hub.store import state, thread
 from hub.store.database import Store
@@ -56,7 +56,7 @@ def broker(me: Identity, store: Store, wish: Export, now: float) -> Mapping[str,
         raise ConfigError(f"{problem}; adopt it first")
     key = authority.generate_key()
     window = Validity(not_before=authority.EPOCH, not_after=now + SERVER_FOR)
-    serials = enrolment.revoked_serials(known.issued, known.ledger, now)
+    serials = known.revoked_serials(now)
     at = Installation(
         fleet=FleetName(known.ledger.fleet),
         folder=str(wish.folder.absolute()),

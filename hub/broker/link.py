@@ -80,6 +80,8 @@ class Link:
         gate = Admission(desk=self.desk, door=door, folder=self.settings.state)
         if own is not None:  # a broker that starts with us has no old connections
             gate.evicted.update(enrolment.revoked_names(self.desk.state.ledger))
+            revoked = self.desk.state.revoked_viewers(self.desk.clock())
+            gate.evicted_serials.update(each.serial for each in revoked)
         async with asyncio.TaskGroup() as tasks:
             if own is not None:
                 tasks.create_task(own.run())

@@ -276,11 +276,14 @@ def _unwelcome(state: State, verdict: Accepted | Known, now: float) -> Refused |
     wants = certified(document)
     if wants is None:
         return None
+    kind = documents.kind_of(type(document))
+    if wants.subject.startswith(VIEWER_PREFIX) and wants.key in state.viewers.revoked:
+        problem = f"this key of {wants.subject} was revoked; use a new key"
+        return Refused(reason="revoked", problem=problem, kind=kind)
     issued = state.issued.get(wants.subject, ())
     if enrolment.reusable(issued, wants.key, now) or not enrolment.is_full(issued, now):
         return None
     problem = f"{wants.subject} holds {len(issued)} certificates; wait until some end"
-    kind = documents.kind_of(type(document))
     return Refused(reason="out-of-limits", problem=problem, kind=kind)
 
 

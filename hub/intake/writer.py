@@ -227,6 +227,7 @@ class Desk:
             value = change(self.kept(key))
             await self.archive.commit(Batch(meta={key: value}))
             self._meta[key] = value
+            self.state.viewers.load(self._meta)
 
     @asynccontextmanager
     async def settled(self) -> AsyncIterator[State]:
@@ -302,7 +303,11 @@ class Desk:
         made = decision.decide(self.state, now) if is_due else None
         signed = self._sign(made) if made else ()
         batch = _batch(made, signed, now, taken.accepted, issued)
+        if taken.is_viewing:
+            meta = self.state.viewers.encode_signers(self.state.issued)
+            batch = replace(batch, meta=meta)
         await self.archive.commit(batch)
+        self._meta.update(batch.meta)
         if taken.refused:
             self.backlog.refuse(taken.refused, now)
         self._announce(signed, taken)

@@ -21,7 +21,7 @@ from edge import files, sealing
 from edge.errors import ConfigError, StoreError
 from hub.keys import identity
 from hub.settings import Settings
-from hub.store import opening
+from hub.store import credentials, opening, state, thread
 from hub.store.database import Store
 from hub.store.engines import sqlite
 from hub.store.engines.sqlite import BUSY_FOR
@@ -72,10 +72,17 @@ def read(source: Path) -> dict[str, bytes]:
 
 
 def restore(
-    source: Path, database: Path, beside: Mapping[str, bytes], server: str = ""
-) -> None:
+    source: Path,
+    database: Path,
+    beside: Mapping[str, bytes],
+    server: str = "",
+    *,
+    revoke_at: float | None = None,
+) -> tuple[str, ...]:
     """Make the folder of ``database`` a hub again, with the files ``beside`` it.
 
+    With ``revoke_at``, the current time, its read credentials are revoked, and a line
+    is returned for each.
     Raises `ConfigError` over a hub, `StoreError` for a file that is no backup, is
     damaged, or is a newer release's.
     """
@@ -84,19 +91,24 @@ def restore(
         problem = f"cannot restore a hub in {folder}: there is one already"
         raise ConfigError(f"{problem}; stop it and move the folder aside first")
     files.make_folder(folder)
+    revoked: tuple[str, ...] = ()
     with _errors("write", database), _workshop(folder) as workshop:
         copy = workshop / database.name
         shutil.copyfile(source, copy)
         with closing(sqlite3.connect(copy, isolation_level=None)) as fresh:
             fresh.execute(f"DROP TABLE {TABLE}")
             fresh.execute("VACUUM")  # or the keys would be in there as well
-        Store(copy).close()  # refuses a newer release's, migrates an older one's
+        # Opening refuses a newer release's database, and migrates an older one's.
+        with closing(Store(copy)) as store:
+            if revoke_at is not None:
+                revoked = _revoke_credentials(store, _key(beside), revoke_at)
         _sync(copy)
         for name in BESIDE:
             if name in beside and name != identity.KEY:
                 files.write(folder / name, beside[name])
         if server:
-            _fill(Settings(state=folder, database=server), copy, _key(beside))
+            if not _fill(Settings(state=folder, database=server), copy, _key(beside)):
+                revoked = ()
         else:
             sqlite.remove(database)  # of a hub that was half removed
             copy.replace(database)
@@ -104,6 +116,7 @@ def restore(
     hand_over(folder)
     files.write(folder / identity.KEY, beside[identity.KEY])
     hand_over(folder)
+    return revoked
 
 
 def hand_over(folder: Path) -> None:
@@ -119,6 +132,13 @@ def hand_over(folder: Path) -> None:
         os.chown(path, owner.st_uid, owner.st_gid, follow_symlinks=False)
 
 
+def _revoke_credentials(store: Store, key: str, now: float) -> tuple[str, ...]:
+    disk = thread.read(store)
+    batch = credentials.revoke_all(state.restore(key, disk), disk.meta, now)
+    store.commit(batch)
+    return tuple(event.text for event in batch.events)
+
+
 def _fetch(there: Settings, path: Path, key: str) -> Path:
     """Copy a database on a server into a file, and return that."""
     with (
@@ -130,13 +150,15 @@ def _fetch(there: Settings, path: Path, key: str) -> Path:
     return path
 
 
-def _fill(there: Settings, path: Path, key: str) -> None:
-    """Copy a file into a database on a server, unless this hub's fleet is there."""
+def _fill(there: Settings, path: Path, key: str) -> bool:
+    """Copy a file into a database on a server; False if this hub's fleet is there."""
     with closing(opening.store(there)) as shared, closing(Store(path)) as copy:
-        if not shared.meta().get(OWNER):
+        is_empty = not shared.meta().get(OWNER)
+        if is_empty:
             with shared.engine.alone():
                 shared.become(copy, {OWNER: key, STANDING: LIVE})
         opening.check_own(shared.engine.name, shared.meta(), key)
+    return is_empty
 
 
 def _key(beside: Mapping[str, bytes]) -> str:

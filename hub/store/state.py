@@ -29,8 +29,9 @@ from hub.fleet import devices, neighbours
 from hub.fleet.devices import Heard, Presence, Signals, Standing
 from hub.fleet.envelopes import Shelf, basis
 from hub.fleet.neighbours import Beat, Contact
-from hub.keys import enrolment
+from hub.keys import enrolment, viewers
 from hub.keys.enrolment import Issued
+from hub.keys.viewers import Viewers
 from hub.placement.assignments import Holding
 from hub.placement.doors import Meeting
 from hub.placement.moves import Ground
@@ -127,6 +128,7 @@ class State(Struct, kw_only=True):
     """When to decide again though nothing happens."""
     issued: dict[str, list[Issued]] = field(default_factory=dict)
     """Subject → its certificates."""
+    viewers: Viewers = field(default_factory=Viewers)
     alarms: dict[str, str] = field(default_factory=dict)
     """Device id → what is wrong with its identity."""
     beats: dict[str, Beat] = field(default_factory=dict)
@@ -185,13 +187,27 @@ class State(Struct, kw_only=True):
             sealed=devices.sealed(self.ledger),
             alarms=self.alarms,
             links=neighbours.links(standings, self.beats, now),
-            issued=self.issued,
+            issued=self._without_revoked_viewers(),
             scales={name: each.told(now) for name, each in self.scales.items()},
         )
+
+    def revoked_viewers(self, now: float) -> list[Issued]:
+        """Return the viewer certificates that are revoked and have not expired."""
+        return [
+            each
+            for each in viewers.certificates(self.issued)
+            if each.not_after > now and self.viewers.is_revoked(each, self.ledger)
+        ]
+
+    def revoked_serials(self, now: float) -> frozenset[int]:
+        """Return the serial numbers for the revocation list: devices and viewers."""
+        of_devices = enrolment.revoked_serials(self.issued, self.ledger, now)
+        return of_devices | {each.serial for each in self.revoked_viewers(now)}
 
     def take(self, accepted: Accepted) -> None:
         """Believe an accepted document from now on."""
         self.ledger.record(accepted)
+        self.viewers.record(accepted)
         self._index(accepted.document, accepted.digest, accepted.envelope)
 
     def take_own(self, document: Document, digest: str, envelope: bytes) -> None:
@@ -220,6 +236,15 @@ class State(Struct, kw_only=True):
             instances=self.instances[device],
             at=heard.at,
         )
+
+    def _without_revoked_viewers(self) -> Mapping[str, Sequence[Issued]]:
+        """Return the certificates; no alert should ask to renew a revoked one."""
+        valid = {
+            subject: [c for c in issued if not self.viewers.is_revoked(c, self.ledger)]
+            for subject, issued in self.issued.items()
+            if viewers.is_viewer(subject)
+        }
+        return self.issued | valid if valid else self.issued
 
     def _index(self, document: Document, digest: str, envelope: bytes) -> None:
         self.shelf.put(document, digest, envelope)
@@ -272,6 +297,7 @@ def restore(hub: str, disk: Disk) -> State:
 def catch_up(state: State, disk: Disk) -> State:
     """Return a memory with the documents and reports that came since it was made."""
     state.term = max(state.term, int(disk.meta.get(TERM, 1)))
+    state.viewers.load(disk.meta)
     for stored in disk.documents:
         _replay(state, stored)
     for row in disk.reports:

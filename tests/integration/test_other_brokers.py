@@ -10,7 +10,7 @@ from http.client import HTTPSConnection
 import pytest
 
 from edge import tls
-from edge.documents import Trust
+from edge.documents import CertificateRequest, Trust
 from edge.mqtt.events import TOO_OLD, Connected, Disconnected, Message
 from hub.broker.checks.meanings import MEANINGS
 from hub.broker.products.ejabberd import SILENT_FOR
@@ -211,6 +211,25 @@ async def test_a_broker_that_fetched_the_list_refuses_a_revoked_device(alone):
             pass
     async with device_at(hub, FIRST, N2, hub.enrol(N2)):
         pass
+
+
+async def test_a_revoked_viewer_is_evicted_and_refused_once_the_list_is_loaded(alone):
+    """The hub cannot reload this broker, but it can close the connection."""
+    hub, viewer = alone.hub, Device("wall")
+    request = CertificateRequest(
+        fleet=builders.FLEET, subject="view.wall", key=viewer.tls.public, serial=1
+    )
+    (result,) = hub.post(builders.signed(request, builders.OPERATOR))[1]
+    alone.mosquitto(FIRST)
+    hub.until("the hub is connected", lambda: is_connected(hub))
+    async with device_at(hub, FIRST, viewer, result["certificate"].encode()) as wall:
+        assert hub.ask("DELETE", "/v1/certificates/wall")[0] == 200
+        await wall.until(Disconnected)
+        (brokers.written(hub, "mosquitto") / "crl.pem").write_bytes(crl(hub))
+        alone.kill(FIRST)
+        alone.mosquitto(FIRST)
+        while "REVOKED" not in (await wall.until(Disconnected)).reason:
+            pass
 
 
 def crl(hub: RealHub) -> bytes:

@@ -6,6 +6,7 @@ from pathlib import Path
 from urllib.parse import urlsplit
 
 import click
+from msgspec import structs
 
 from edge import files
 from edge.ctl.fleet import viewing
@@ -63,12 +64,16 @@ def disable(chosen: Chosen, name: str) -> None:
     with open_fleet(chosen.context) as opened:
         opened.sync_trust()
         opened.fetch("integration/")
-        before = opened.ledger.integrations.get(name)
-        if before is None:
+        kind = _kind(opened, name)
+        if kind is None:
             problem = f"cannot disable {name!r}: there is no such integration"
             raise not_found(f"{problem}; see `edgectl integrations list`")
-        opened.submit(_document(opened, name, before.kind, is_on=False))
+        opened.submit(_document(opened, name, kind, is_on=False))
     terminal.tell(f"{name} is off")
+    if kind == HOME_ASSISTANT:
+        # Revoked at once, it would miss the messages that remove its devices.
+        advice = f"end it with `edgectl mqtt revoke {name}`"
+        terminal.tell(f"its MQTT certificate is not revoked by this; {advice}")
 
 
 @integrations.command("list")
@@ -79,7 +84,14 @@ def listed(chosen: Chosen) -> None:
         opened.sync_trust()
         opened.fetch("integration/")
         opened.warn()
-        found = [each for _, each in sorted(opened.ledger.integrations.items())]
+        revoked = opened.hub.revoked_integrations()
+        found = [
+            structs.replace(each, is_on=False) if name in revoked else each
+            for name, each in sorted(opened.ledger.integrations.items())
+        ]
+    for name in revoked:
+        advice = "`edgectl integrations enable` creates a new one"
+        terminal.tell(f"the token of {name} was revoked by the hub; {advice}")
     if chosen.is_json:
         fields = ("name", "kind", "is_on", "issued_at")
         terminal.show(chosen.data([tables.picked(each, fields) for each in found]))
@@ -89,6 +101,21 @@ def listed(chosen: Chosen) -> None:
         for each in found
     ]
     terminal.show(tables.table(("NAME", "KIND", "STATE", "SINCE"), rows))
+
+
+def _kind(opened: Fleet, name: str) -> str | None:
+    """Return the kind of an integration, None if there never was one of this name.
+
+    The hub's document may be one that this machine refuses: older than the version it
+    saw before a restore, or signed by a removed operator. It can still be disabled.
+    """
+    stream = f"integration/{name}"
+    known = opened.ledger.integrations.get(name) or viewing.hub_copy(opened, stream)
+    if isinstance(known, Integration):
+        return known.kind
+    if opened.ledger.head(stream) is None:
+        return None
+    return HOME_ASSISTANT if name == HOME_ASSISTANT else PROMETHEUS
 
 
 def _document(

@@ -10,7 +10,7 @@ import msgspec
 from edge import documents
 from edge.api.nodes import NodeRow
 from edge.ctl.commands.token import revocation
-from edge.ctl.fleet import approval, leftovers, trust_chain
+from edge.ctl.fleet import approval, leftovers, trust_chain, viewing
 from edge.ctl.fleet.fleet import DEVICES, OPERATOR_KEY, Fleet, open_fleet
 from edge.ctl.fleet.leftovers import Leftovers
 from edge.ctl.options import LIFETIME, NAME, Chosen, shared
@@ -139,20 +139,24 @@ def remove(
     """Take NAME's right to sign away.
 
     Its join tokens let nobody in from then on, and its approvals no longer count for
-    secrets. What else it signed stays: it is listed, and can be ended here as well.
+    secrets. Its MQTT certificates, dashboard links and metrics tokens stop working.
+    What else it signed stays: it is listed, and can be ended here as well.
     """
     with open_fleet(chosen.context) as opened:
         signer = _ready(opened, root_key)
         version = opened.memory.next_version("trust")
         made = trust_chain.without_operator(opened.trust, name, version, time.time())
-        key = next(each.key for each in opened.trust.operators if each.name == name)
-        found = _left_by(opened, key)
+        removed = next(each for each in opened.trust.operators if each.name == name)
+        found = _left_by(opened, removed.key)
+        certificates = [] if found is None else _certificate_lines(opened, removed)
         _publish(opened, made, signer)
         terminal.tell(f"{name} may no longer sign")
         if found is None:
             if opened.trust.hubs and (revoke_tokens or delete_deployments):
                 raise Ended(Exit.FAILURE, NOT_ENDED)
             return
+        for line in certificates:
+            terminal.tell(f"  {line}")
         for line in found.lines():
             terminal.tell(f"  it signed {line}")
         _end(opened, found, tokens=revoke_tokens, deployments=delete_deployments)
@@ -176,6 +180,22 @@ def _left_by(opened: Fleet, key: str) -> Leftovers | None:
     advice = "see `edgectl token list` and `get deployments`"
     terminal.tell(f"cannot say what it signed: {why}; {advice}")
     return None
+
+
+def _certificate_lines(opened: Fleet, removed: Operator) -> list[str]:
+    """Describe the MQTT certificates that the removal revokes; call it beforehand."""
+    if removed.scope.name:
+        return []
+    try:
+        names = leftovers.certificate_names(opened.hub.certificates(), removed.name)
+    except EdgeError as error:
+        return [f"warning: its MQTT certificates may still be valid: {error}"]
+    lines = [
+        f"revoked its MQTT certificate {name}; to replace it: "
+        f"edgectl mqtt certificate {name}"
+        for name in names
+    ]
+    return [*lines, viewing.EXTERNAL_BROKER] if lines else []
 
 
 def _end(opened: Fleet, found: Leftovers, *, tokens: bool, deployments: bool) -> None:

@@ -13,6 +13,7 @@ from collections.abc import Iterable
 import msgspec
 
 from edge import documents, envelope, trust
+from edge.api.access import CertificateRow
 from edge.documents import Deployment
 from edge.errors import WireError
 from edge.trust import Ledger
@@ -69,6 +70,15 @@ def of(ledger: Ledger, key: str) -> Leftovers:
         approvals=tuple(sorted(approvals)),
         deployments=tuple(sorted(deployments)),
     )
+
+
+def certificate_names(rows: Iterable[CertificateRow], operator: str) -> list[str]:
+    """Return the valid MQTT certificates that end with an unscoped operator.
+
+    That includes those whose operator an earlier release did not record.
+    """
+    valid = (row for row in rows if not row.is_revoked)
+    return sorted({r.name for r in valid if operator in r.operators or not r.operators})
 
 
 def _joined(ledger: Ledger, token: str) -> tuple[str, ...]:

@@ -5,9 +5,10 @@ from pathlib import Path
 
 from msgspec import Struct
 
-from edge import files, names, sealing, tls
+from edge import documents, envelope, files, names, sealing, tls
 from edge.ctl.fleet.fleet import Fleet
-from edge.documents import CertificateRequest
+from edge.ctl.output import terminal
+from edge.documents import CertificateRequest, Document
 from edge.errors import ConfigError, WireError
 from edge.sealing import SigningKey
 from edge.trust import hubkeys
@@ -15,6 +16,10 @@ from edge.trust.devices import VIEWER_PREFIX
 
 READABLE = 0o644
 CA = "ca.crt"
+EXTERNAL_BROKER = (
+    "if you run your own broker, update its rules and revocation list with "
+    "`edge-hub broker`"
+)
 
 
 class Viewer(Struct, frozen=True, kw_only=True):
@@ -36,6 +41,7 @@ def let_in(opened: Fleet, name: str, folder: Path) -> Viewer:
     subject, seed = VIEWER_PREFIX + name, secrets.token_bytes(sealing.SEED_BYTES)
     stream = f"certificate/{subject}"
     opened.fetch(stream)
+    _warn_of_lost_request(opened, name, stream)
     request = CertificateRequest(
         fleet=opened.context.fleet,
         subject=subject,
@@ -54,6 +60,30 @@ def let_in(opened: Fleet, name: str, folder: Path) -> Viewer:
         ends_at=tls.validity(result.certificate.encode()).not_after,
         broker=opened.trust.hubs[0].broker,
     )
+
+
+def hub_copy(opened: Fleet, stream: str) -> Document | None:
+    """Return the hub's newest document of a stream, unverified and possibly stale."""
+    for data in opened.hub.documents(stream):
+        sealed = envelope.decode(data)
+        document = documents.parse(sealed.payload_type, sealed.body)
+        if document.stream == stream:
+            return document
+    return None
+
+
+def _warn_of_lost_request(opened: Fleet, name: str, stream: str) -> None:
+    """Warn if a restored hub has no record of a certificate, so cannot revoke it."""
+    head = opened.ledger.head(stream)
+    if head is None:
+        return
+    stored = hub_copy(opened, stream)
+    if stored is None or stored.counter < head.counter:
+        terminal.tell(
+            f"warning: the hub lost its record of an earlier certificate for {name}, "
+            f"which now works again; to prevent that, run `edgectl mqtt revoke {name}` "
+            "and use another name"
+        )
 
 
 def write_authority(opened: Fleet, folder: Path) -> None:

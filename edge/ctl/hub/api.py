@@ -14,6 +14,7 @@ from urllib.parse import quote
 import msgspec
 
 from edge import documents, envelope, files
+from edge.api.access import CertificateRow, Certificates, RevokedIntegrations
 from edge.api.alerts import Alerts
 from edge.api.broker import CHECKED_WITHIN, BrokerCheck, BrokerChecks
 from edge.api.calls import Inbound, Outbound
@@ -344,6 +345,24 @@ class Hub:
     def revoke_link(self, name: str) -> None:
         """End a link."""
         self._send("DELETE", f"/v1/links/{quote(name, safe='')}", None)
+
+    def certificates(self) -> tuple[CertificateRow, ...]:
+        """Return the read-only MQTT certificates that have not expired."""
+        reply = self._asked("/v1/certificates")
+        if reply.status == NOT_FOUND:
+            raise _too_old("MQTT certificates")
+        return _read(reply, Certificates).certificates
+
+    def revoke_certificates(self, name: str) -> None:
+        """Revoke every MQTT certificate of a name."""
+        self.certificates()  # an older hub's 404 must not read as "no such name"
+        self._send("DELETE", f"/v1/certificates/{quote(name, safe='')}", None)
+
+    def revoked_integrations(self) -> tuple[str, ...]:
+        """Return the enabled integrations whose token the hub refuses."""
+        reply = self._asked("/v1/integrations/revoked")
+        is_older_hub = reply.status == NOT_FOUND
+        return () if is_older_hub else _read(reply, RevokedIntegrations).names
 
     def close(self) -> None:
         """Close the connection; the next question opens it again."""

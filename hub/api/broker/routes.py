@@ -9,7 +9,7 @@ from starlette.responses import Response
 from edge.errors import RequestError
 from hub.api import requests
 from hub.intake.writer import Desk
-from hub.keys import authority, enrolment
+from hub.keys import authority
 
 PEM = "application/x-pem-file"
 CONFLICT = 409
@@ -29,7 +29,7 @@ class BrokerRoutes(Struct):
         self.admit(request)
         async with self.desk.settled() as state:
             now = self.desk.clock()
-            serials = enrolment.revoked_serials(state.issued, state.ledger, now)
+            serials = state.revoked_serials(now)
         if (key := (serials, now // DAY)) != self.made[0]:
             ca = self.desk.identity.ca
             self.made = key, authority.crl(ca, serials, now, number=int(now))

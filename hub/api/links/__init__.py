@@ -1,1 +1,1 @@
-"""Open this to change how links to the dashboard are made and revoked."""
+"""Open this to change how dashboard links and MQTT certificates are revoked."""

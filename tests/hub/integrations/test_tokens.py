@@ -1,3 +1,4 @@
+from edge.documents import Scope
 from edge.trust import Ledger
 from hub.integrations import tokens
 from tests.support import builders
@@ -36,3 +37,11 @@ def test_a_token_ends_with_its_operator() -> None:
     """Who left the fleet may have kept it."""
     others = builders.trusted(2, operators=(builders.operator("another"),))
     assert tokens.reader("prometheus", ledger(signed(others))) == ""
+
+
+def test_a_token_ends_when_its_operator_gets_a_scope() -> None:
+    """Metrics cover every site."""
+    operator = builders.operator(scope=Scope(name="lab", sites=("lab",)))
+    narrowed = ledger(signed(builders.trusted(2, operators=(operator,))))
+    assert tokens.reader("prometheus", narrowed) == ""
+    assert tokens.revoked_names(narrowed, "") == ("prometheus",)

@@ -9,6 +9,7 @@ import pytest
 from edge.api.hub import Event
 from hub import cli, settings
 from hub.store import opening
+from hub.store.credentials import REVOKED_TOKENS
 from hub.store.records import Batch
 from tests.support import builders, desks, postgres
 
@@ -130,8 +131,24 @@ def test_a_backup_fills_only_an_empty_database(hub, edge_hub, postgresql) -> Non
     edge_hub(hub / "second", "restore", file)
     assert content(hub / "second") == content(hub) != before
     for name, target in (("a", postgresql.fresh()), ("b", "sqlite")):
-        edge_hub(hub / name, "restore", file, "--database", target)
+        edge_hub(hub / name, "restore", file, "--database", target, "--keep-access")
         assert content(hub / name) == before
+
+
+async def test_only_a_restore_that_fills_the_database_revokes_tokens(
+    hub, edge_hub, postgresql
+) -> None:
+    """Adding a second hub must not cut off the fleet's monitoring."""
+    async with desks.open_desk(hub) as desk:
+        await desks.post(desk, builders.signed(builders.integration()))
+    edge_hub(hub, "move-database", postgresql.fresh())
+    file, token = hub / "backup", builders.integration().token
+    edge_hub(hub, "backup", file)
+    for name, target in (("second", ()), ("new", ("--database", postgresql.fresh()))):
+        output = edge_hub(hub / name, "restore", file, *target)
+        with opened(hub / name) as store:
+            is_revoked = token in store.meta().get(REVOKED_TOKENS, "")
+        assert is_revoked == ("prometheus" in output) == bool(target)
 
 
 def test_wrong_words_about_a_server_get_a_sentence(hub, edge_hub, postgresql) -> None:

@@ -1,0 +1,32 @@
+"""Credentials with which other programs read the fleet: certificates and tokens."""
+
+from typing import Annotated
+
+from msgspec import Meta, Struct
+
+from edge.api.nodes import At
+
+
+class CertificateRow(Struct, frozen=True, kw_only=True):
+    """A read-only MQTT certificate that has not expired."""
+
+    name: str
+    serial: Annotated[str, Meta(description="hexadecimal")]
+    operators: Annotated[
+        tuple[str, ...], Meta(description="who requested it; empty if not recorded")
+    ]
+    issued_at: At
+    ends_at: At
+    is_revoked: bool
+
+
+class Certificates(Struct, frozen=True, kw_only=True):
+    """Read-only MQTT certificates, by name; a renewed name has several."""
+
+    certificates: tuple[CertificateRow, ...] = ()
+
+
+class RevokedIntegrations(Struct, frozen=True, kw_only=True):
+    """Enabled integrations whose token the hub refuses."""
+
+    names: tuple[str, ...] = ()

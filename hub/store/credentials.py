@@ -1,0 +1,51 @@
+"""Revokes the read credentials in a database that is restored from a backup.
+
+Devices hand back the signed documents that a restored hub lost, but they hold no
+dashboard links, metrics tokens or viewer certificates. The hub cannot learn which of
+those were revoked after the backup, so it revokes all of them. They are identified by
+digest or key and not by date, so a wrong clock cannot leave one valid.
+"""
+
+from collections.abc import Mapping
+
+from edge.api.hub import Event
+from hub.keys import links, viewers
+from hub.store.records import Batch
+from hub.store.state import State
+
+REVOKED_TOKENS = "revoked-tokens"
+"""Key in the meta table: digests of revoked metrics tokens, separated by spaces."""
+
+
+def revoke_all(state: State, meta: Mapping[str, str], now: float) -> Batch:
+    """Return the transaction that revokes them, with an event for each valid one."""
+    ledger = state.ledger
+    revoked_tokens = set(meta.get(REVOKED_TOKENS, "").split())
+    integrations = [
+        each
+        for _, each in sorted(ledger.integrations.items())
+        if each.is_on and each.token and each.token not in revoked_tokens
+    ]
+    revoked_tokens.update(each.token for each in integrations)
+    valid_links = links.good(links.parse(meta.get(links.KEPT, "")), ledger, now)
+    rows = state.viewers.rows(state.issued, ledger, now)
+    names = {
+        "dashboard link": [each.name for each in valid_links],
+        "metrics token": [each.name for each in integrations],
+        "MQTT certificate": sorted({row.name for row in rows if not row.is_revoked}),
+    }
+    certificates = viewers.certificates(state.issued)
+    revoked_keys = viewers.add_revoked(meta.get(viewers.REVOKED, ""), certificates)
+    return Batch(
+        meta={
+            links.KEPT: links.written(()),
+            REVOKED_TOKENS: " ".join(sorted(revoked_tokens)),
+            viewers.REVOKED: revoked_keys,
+        },
+        events=tuple(_event(kind, n, now) for kind in names for n in names[kind]),
+    )
+
+
+def _event(kind: str, name: str, now: float) -> Event:
+    text = f"the restore revoked {kind} {name}"
+    return Event(at=now, happened_at=now, kind="access", subject=name, text=text)
