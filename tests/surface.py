@@ -7,10 +7,12 @@ what is new. No line leaves: somebody's program would stop working.
 import importlib
 import inspect
 import io
+import pkgutil
 import re
-from collections.abc import Iterator
+import typing
+from collections.abc import Iterable, Iterator
 from contextlib import redirect_stdout, suppress
-from dataclasses import fields
+from dataclasses import fields, is_dataclass
 from pathlib import Path
 from typing import Any
 
@@ -31,9 +33,20 @@ from tests.support.replicas import HOST, a_replica
 RELEASED = Path(__file__).with_suffix(".txt")
 COMMON = (
     *("documents", "envelope", "errors", "joinfile", "manifest", "model", "names"),
-    *("placement", "sealing", "tls", "topics", "trust"),
+    *("placement", "sealing", "tls", "topics", "trust", "rollout.shapes", "staging"),
+    *("staging.crontab", "staging.evidence", "staging.order", "staging.shapes"),
+    *("staging.waves", "staging.windows"),
 )
 """Modules of `edge` that other programs may import."""
+TYPES = (
+    "edge.documents.voices.Door",
+    "edge.manifest.drafts.FileDraft",
+    "edge.manifest.fields.Place",
+    "edge.manifest.fields.Source",
+    "edge.rollout.strategies.StrategyName",
+)
+"""Types that those modules take or return but do not export, by released path."""
+PACKAGES = ("edge", "hub", "netmesh", "node")
 TABLES = {
     "": "zz = 1\n{}",
     "workload": "{}zz = 1",
@@ -68,7 +81,7 @@ def lines() -> list[str]:
         *_http(),
         *_mqtt(),
         *_container(),
-        *(line for name in COMMON for line in _python(f"edge.{name}")),
+        *(line for each in python_names().items() for line in _python(*each)),
     }
     return sorted(found)
 
@@ -158,19 +171,80 @@ def _container() -> Iterator[str]:
     yield from (f"container variable {each}" for each in spec["env"])
 
 
-def _python(path: str) -> Iterator[str]:
-    module = importlib.import_module(path)
-    for name in getattr(module, "__all__", vars(module)):
-        found = getattr(module, name)
-        is_ours = getattr(found, "__module__", path).startswith(path)
-        if name.startswith("_") or inspect.ismodule(found) or not is_ours:
-            continue
-        yield f"{path}.{name}"
-        if inspect.isfunction(found) or isinstance(found, msgspec.StructMeta):
-            parameters = inspect.signature(found).parameters.values()
-            needed = [each.name for each in parameters if each.default is each.empty]
-            yield f"{path}.{name} needs {', '.join(needed) or 'nothing'}"
-            yield from (f"{path}.{name} takes {each.name}" for each in parameters)
+def python_names() -> dict[str, Any]:
+    """Return every public Python object by its import path."""
+    names = {path: pkgutil.resolve_name(path) for path in TYPES}
+    for path in (f"edge.{name}" for name in COMMON):
+        module = importlib.import_module(path)
+        names |= {f"{path}.{name}": getattr(module, name) for name in _exports(module)}
+    return names
+
+
+def _exports(module: Any) -> Iterator[str]:
+    """Yield the names in ``__all__``, or else those that the module defines."""
+    if hasattr(module, "__all__"):
+        names = module.__all__
+        yield from (n for n in names if not inspect.ismodule(getattr(module, n)))
+        return
+    # A type alias reports `typing` as its module, so look for the assignment.
+    assigned = re.findall(r"^(\w+) = ", inspect.getsource(module), re.MULTILINE)
+    for name, value in vars(module).items():
+        home = getattr(value, "__module__", module.__name__)
+        is_alias = name in assigned and typing.get_origin(value) is not None
+        is_ours = is_alias or home.startswith(module.__name__)
+        if is_ours and not name.startswith("_") and not inspect.ismodule(value):
+            yield name
+
+
+def _python(path: str, value: Any) -> Iterator[str]:
+    yield path
+    is_record = inspect.isclass(value) and (
+        issubclass(value, msgspec.Struct | tuple) or is_dataclass(value)
+    )
+    if inspect.isfunction(value) or is_record:
+        parameters = inspect.signature(value).parameters.values()
+        needed = [each.name for each in parameters if each.default is each.empty]
+        yield f"{path} needs {', '.join(needed) or 'nothing'}"
+        yield from (f"{path} takes {each.name}" for each in parameters)
+
+
+def reachable_types(roots: Iterable[Any]) -> set[Any]:
+    """Return our types that these objects take or return, at any depth."""
+    pending, visited = list(roots), {}
+    while pending:
+        value = pending.pop()
+        if id(value) not in visited:
+            visited[id(value)] = value
+            pending.extend(_referenced(value))
+    return {
+        value
+        for value in visited.values()
+        if _is_ours(value) and isinstance(value, type | typing.NewType)
+    }
+
+
+def _referenced(value: Any) -> Iterator[Any]:
+    """Yield type arguments, annotations, base classes and public methods."""
+    if isinstance(value, list):  # the parameters of a Callable
+        yield from value
+    elif origin := typing.get_origin(value):
+        yield from (origin, *typing.get_args(value))
+    elif _is_ours(value) and inspect.isfunction(value):
+        yield from typing.get_type_hints(value).values()
+    elif _is_ours(value) and inspect.isclass(value):
+        yield from (*typing.get_type_hints(value).values(), *value.__bases__)
+        for name, member in vars(value).items():
+            if not name.startswith("_") or name.endswith("__"):
+                wrapped = (
+                    getattr(member, n, None) for n in ("fget", "func", "__func__")
+                )
+                yield from filter(inspect.isfunction, (member, *wrapped))
+    elif _is_ours(value) and hasattr(value, "__wrapped__"):
+        yield value.__wrapped__
+
+
+def _is_ours(value: Any) -> bool:
+    return str(getattr(value, "__module__", "")).partition(".")[0] in PACKAGES
 
 
 if __name__ == "__main__":

@@ -2,6 +2,8 @@
 
 import pytest
 
+from edge import documents
+from edge.rollout.shapes import Window
 from tests import surface
 
 
@@ -25,6 +27,24 @@ def test_nothing_is_taken_away(now, released):
 def test_what_is_new_is_written_down(now, released):
     """Or it could be taken away unnoticed. `./dev python -m tests.surface` does it."""
     assert sorted(now - released) == []
+
+
+def test_every_type_in_a_public_signature_is_public():
+    """A caller must be able to import it. Export it, or add it to `surface.TYPES`."""
+    public = surface.python_names().values()
+    identities = {id(each) for each in public}
+    types = surface.reachable_types(public)
+    assert [each for each in types if id(each) not in identities] == []
+
+
+def test_types_are_followed_through_signatures_and_fields():
+    """Otherwise the test above would pass with an incomplete list."""
+
+    def function() -> dict[str, documents.Deployment | None]:
+        return {}
+
+    function.__module__ = "edge.example"
+    assert Window in surface.reachable_types([function])
 
 
 @pytest.mark.parametrize(
