@@ -12,6 +12,7 @@ from msgspec import Meta
 
 from edge import envelope
 from edge.api import schemas
+from edge.api.access import Certificates, RevokedIntegrations
 from edge.api.alerts import Alerts
 from edge.api.broker import BrokerChecks
 from edge.api.calls import Inbound, Outbound, Passed
@@ -106,6 +107,12 @@ def _private(summary: str, schema: object, *parameters: Object) -> Object:
         "parameters": list(parameters),
         "responses": _responses(schema, 400, 401, 404),
     }
+
+
+def _unscoped(summary: str, schema: object, *parameters: Object) -> Object:
+    """Describe a route that refuses operators with a scope."""
+    described = _private(summary, schema, *parameters)
+    return described | {"responses": _responses(schema, 400, 401, 403, 404)}
 
 
 def _called(summary: str, schema: object, *parameters: Object) -> Object:
@@ -331,9 +338,16 @@ PATHS: Object = {
     },
     "/v1/links": {
         "get": _private("Links by which phones and walls see the fleet", Links),
-        "post": _private_post("Make a link", LinkWish, LinkMade, 409, 413),
+        "post": _private_post("Make a link", LinkWish, LinkMade, 403, 409, 413),
     },
-    "/v1/links/{name}": {"delete": _private("End a link", Links, NAME)},
+    "/v1/links/{name}": {"delete": _unscoped("End a link", Links, NAME)},
+    "/v1/certificates": {"get": _private("Read-only MQTT certificates", Certificates)},
+    "/v1/certificates/{name}": {
+        "delete": _unscoped("Revoke the certificates of a name", Certificates, NAME)
+    },
+    "/v1/integrations/revoked": {
+        "get": _private("Integrations whose token is refused", RevokedIntegrations)
+    },
     "/v1/packages": {"get": _public("Packages for devices, by file name", Packages)},
     "/v1/packages/{name}": {
         "get": {
