@@ -120,13 +120,17 @@ def _write(archive: tarfile.TarFile, member: TarInfo, target: Path) -> Iterator[
         assert content is not None  # noqa: S101 - a regular file has some
         _put(content, place, member.mode)
     elif member.islnk():
-        with _below(target, member.linkname).open("rb") as content:
+        source = _below(target, member.linkname)
+        if source.is_symlink() or not source.is_file():
+            yield f"{member.name}: it is a hard link, and not to a file of the copy"
+            return
+        with os.fdopen(os.open(source, os.O_RDONLY | os.O_NOFOLLOW), "rb") as content:
             _put(content, place, member.mode)
-    elif member.issym() and _stays(member):
+    elif member.issym() and _stays(member.linkname, place.relative_to(target)):
         place.unlink(missing_ok=True)
         place.symlink_to(member.linkname)
     else:
-        what = "it is a link that leads out of the copy"
+        what = "it is a link that leads out of the copy, or could"
         yield f"{member.name}: {what if member.issym() else 'it is no file'}"
 
 
@@ -142,12 +146,19 @@ def _below(target: Path, name: str) -> Path:
     return place
 
 
-def _stays(member: TarInfo) -> bool:
-    """Return whether a link stays below the first name of the archive."""
-    inside = posixpath.dirname(member.name.strip("/"))
-    leads = posixpath.normpath(posixpath.join(inside, member.linkname))
-    top = member.name.strip("/").partition("/")[0]
-    return leads == top or leads.startswith(f"{top}/")
+def _stays(destination: str, link: Path) -> bool:
+    """Return whether a symlink at ``link``, relative to the copy, stays inside it.
+
+    ``..`` is safe only at the start, where it climbs real folders. After a name it
+    could climb from wherever another symlink leads.
+    """
+    steps = [each for each in destination.split("/") if each not in {"", "."}]
+    climbs = steps.count("..")
+    return (
+        not destination.startswith("/")
+        and ".." not in steps[climbs:]
+        and climbs < len(link.parts)
+    )
 
 
 def _put(content: IO[bytes], place: Path, mode: int) -> None:

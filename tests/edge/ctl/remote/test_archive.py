@@ -126,3 +126,36 @@ def test_what_is_not_there_cannot_be_copied(tmp_path):
     """The path is named."""
     with pytest.raises(ConfigError, match="no such file"):
         archive.pack(tmp_path / "x", "x", Pieces())
+
+
+@pytest.mark.parametrize("destination", ["d/up/../private.txt", "../a/private.txt"])
+def test_a_link_that_only_seems_to_stay_inside_is_left_out(tmp_path, destination):
+    """It leaves through another link, or by the name the folder had on the device."""
+    pieces = packed(
+        ("a", tarfile.DIRTYPE, ""),
+        ("a/d", tarfile.DIRTYPE, ""),
+        ("a/d/up", tarfile.SYMTYPE, ".."),
+        ("a/notes", tarfile.SYMTYPE, destination),
+    )
+    (left_out,) = unpack(pieces, tmp_path / "saved")
+    assert left_out.startswith("a/notes")
+    assert not (tmp_path / "saved/notes").is_symlink()
+    assert (tmp_path / "saved/d/up").resolve() == tmp_path / "saved"
+
+
+def test_a_hard_link_copies_only_a_file_of_the_copy(tmp_path):
+    """A symlink in the target folder must not bring a local file's content in."""
+    saved = tmp_path / "saved"
+    saved.mkdir()
+    (tmp_path / "private.txt").write_text("private")
+    (saved / "notes").symlink_to("../private.txt")
+    pieces = packed(
+        ("a", tarfile.DIRTYPE, ""),
+        ("a/file", tarfile.REGTYPE, ""),
+        ("a/twin", tarfile.LNKTYPE, "a/file"),
+        ("a/stolen", tarfile.LNKTYPE, "a/notes"),
+    )
+    (left_out,) = unpack(pieces, saved)
+    assert left_out.startswith("a/stolen")
+    assert not (saved / "stolen").exists()
+    assert (saved / "twin").read_text() == "new"
