@@ -29,6 +29,7 @@ print("begins anew")
 """
 WITHOUT = "from edge.install.programs import begin; begin()"
 ANEW = "begins anew\n"
+PASSWORD = "only-for-the-unlocking-shell"
 CTRL_C, CTRL_Z = b"\3", b"\x1a"
 
 
@@ -37,6 +38,7 @@ def home(monkeypatch, tmp_path):
     """A home in which a key is unlocked, and nothing of it left behind."""
     monkeypatch.setenv("EDGE_HOME", str(tmp_path))
     monkeypatch.setenv("PYTHONPATH", str(ROOT))
+    monkeypatch.setenv("DB_PASSWORD", PASSWORD)
     agent.hold("operator", SEEDS, 60.0)
     server.begin()
     yield tmp_path
@@ -169,3 +171,23 @@ def test_whatever_is_unlike_begins_anew(home):
     agent.lock()
     server.end()
     assert typed(LOADED, "ps").stdout == ANEW
+
+
+@pytest.mark.parametrize("prefix", ["ulimit -S -n 99; exec", "exec nice"])
+def test_a_caller_with_other_limits_runs_in_its_own_process(home, prefix):
+    """The command server would run the command without them."""
+    shell = ["sh", "-c", f"{prefix} {sys.executable} -c '{LOADED}' ps"]
+    done = subprocess.run(shell, check=False, capture_output=True, text=True)
+    assert done.stdout == ANEW
+    assert typed(LOADED, "ps").stdout != ANEW
+
+
+def test_background_processes_do_not_keep_the_shells_variables(home):
+    """Neither the key agent nor the command server; reading the agent's needs root."""
+    environments = []
+    for process in Path("/proc").glob("[0-9]*"):
+        with suppress(OSError):
+            if os.fsencode(home) in (process / "cmdline").read_bytes():
+                environments.append((process / "environ").read_bytes())
+    assert len(environments) >= 2
+    assert not [each for each in environments if PASSWORD.encode() in each]

@@ -25,6 +25,13 @@ ANSWER_WITHIN = 10.0  # seconds; signing takes microseconds, a busy machine more
 PATH_MAX = 107  # sun_path of Linux, without its final zero byte
 BACKLOG = 16
 CREDENTIALS = struct.Struct("3i")  # struct ucred: pid, uid, gid
+INHERITED = frozenset(
+    {"EDGE_HOME", "HOME", "XDG_CONFIG_HOME", "XDG_RUNTIME_DIR"}
+    | {"LANG", "LC_ALL", "LC_CTYPE"}
+)
+"""Variables that locate the sockets and choose the encoding of file names."""
+INHERITED_PREFIXES = ("PYTHON", "LD_", "MALLOC_", "OPENSSL_")
+"""Variables that the interpreter and its libraries read at startup."""
 
 
 class AgentSigner:
@@ -145,7 +152,11 @@ def _ask(where: Path, request: keyring.AnyRequest) -> KeyAnswer | None:
 
 
 def start(module: str, where: Path) -> None:
-    """Start a module with a socket that listens already, so nobody has to wait."""
+    """Start a module with a socket that listens already, so nobody has to wait.
+
+    The process outlives the shell, so it inherits only the variables that it needs.
+    The others may hold passwords, which would stay readable in ``/proc/PID/environ``.
+    """
     import subprocess  # 5 ms that a deploy need not pay
 
     with _listening(where) as listener:
@@ -165,6 +176,11 @@ def start(module: str, where: Path) -> None:
             stderr=subprocess.DEVNULL,
             start_new_session=True,
             cwd="/",
+            env={
+                name: value
+                for name, value in os.environ.items()
+                if name in INHERITED or name.startswith(INHERITED_PREFIXES)
+            },
             check=True,
         )
 

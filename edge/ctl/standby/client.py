@@ -15,7 +15,7 @@ COMMANDS = frozenset(
 )
 """Those that somebody types often, and that start no other programs."""
 KINDS = ("PYTHON", "LD_", "MALLOC_", "OPENSSL_")
-"""Variables that a program heeds when it starts."""
+"""Variables that a program heeds when it starts; `agent.start` passes them on."""
 NAMESPACES = "cgroup", "mnt", "net", "pid", "user", "uts"
 OWN_FILES = b"/dev/fd/", b"/proc/self/", b"/proc/thread-self/"
 """Names for what one process has open, as a shell's `<(…)` makes them."""
@@ -31,6 +31,8 @@ KILLED = 128
 def beginning() -> str:
     """Return all that a program is given when it starts and cannot change later."""
     known = os.environ.items()
+    with open("/proc/self/limits", "rb") as file:  # noqa: PTH123 - see below
+        limits = file.read()
     return repr(
         (
             sys.executable,
@@ -40,6 +42,8 @@ def beginning() -> str:
             [os.readlink(f"/proc/self/ns/{each}") for each in NAMESPACES],  # noqa: PTH115
             os.stat("/").st_ino,  # noqa: PTH116
             (os.getuid(), os.getgid(), os.getgroups()),
+            limits,
+            os.getpriority(os.PRIO_PROCESS, 0),
         )
     )
 
