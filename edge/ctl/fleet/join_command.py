@@ -57,10 +57,11 @@ def _fetching(hub: str, offered: Mapping[str, tuple[str, str]]) -> tuple[str, ..
     as_root = "-o APT::Sandbox::User=root"
     # Debian recommends 16 more packages with Podman, for users and for building images.
     install = f"apt-get -qy --no-install-recommends {as_root} install"
+    url = f"{shlex.quote(hub)}/v1/packages/$f"
     return (
         "m=$(dpkg --print-architecture)",
         f'case $m in {cases} *) echo "no package for $m" >&2; exit 1;; esac',
-        f"{HELPER} {as_root} {options} download-file {hub}/v1/packages/$f $f SHA256:$s",
+        f"{HELPER} {as_root} {options} download-file {url} $f SHA256:$s",
         "apt-get -q update",
         f"DEBIAN_FRONTEND=noninteractive {install} ./$f",
     )

@@ -66,3 +66,26 @@ def test_without_a_package_edge_node_has_to_be_there():
     line = join_command.render("", HUB, {})
     assert "apt" not in line
     assert "PATH=$PATH:/opt/tutti/bin; edge-node install --yes --join join.toml" in line
+
+
+@pytest.mark.parametrize(
+    "hub", ["https://a$(echo b)", "https://a 'b';c", "https://[::1]"]
+)
+def test_the_shell_does_not_interpret_the_hub_address(tmp_path, hub):
+    """The line runs as root."""
+    for name, script in {
+        "sudo": 'exec "$@"',
+        "dpkg": "echo amd64",
+        "apt-helper": 'printf "%s\\n" "$@"; exit 1',
+    }.items():
+        (tmp_path / name).write_text(f"#!/bin/sh\n{script}\n")
+        (tmp_path / name).chmod(0o755)
+    line = join_command.render("", hub, join_command.packages(SUMS))
+    done = subprocess.run(
+        ["sh", "-c", line.replace(join_command.HELPER, "apt-helper")],
+        env={"PATH": f"{tmp_path}:/usr/bin:/bin", "TMPDIR": str(tmp_path)},
+        check=False,
+        capture_output=True,
+        text=True,
+    )
+    assert f"{hub}/v1/packages/tutti-node_1.0_amd64.deb" in done.stdout.splitlines()
