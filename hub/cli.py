@@ -6,6 +6,7 @@ import json
 import os
 import re
 import secrets
+import shlex
 import sys
 import time
 from collections.abc import Iterator, Sequence
@@ -361,9 +362,10 @@ def _print(
         print(f"{key:12} {value}")
     if not word.get("fleet"):
         proof = f"--fingerprint {word['fingerprint']}"
-        begin = f"edgectl fleet init NAME --hub {chosen.url} {proof} --site SITE"
+        url = shlex.quote(chosen.url)
+        begin = f"edgectl fleet init NAME --hub {url} {proof} --site SITE"
         print(
-            f"adopt it with: edgectl hub adopt {chosen.url} {proof}\n"
+            f"adopt it with: edgectl hub adopt {url} {proof}\n"
             f"or begin a fleet with it: {begin}\n"
             "devices look for the hub at the address that you type there; for another "
             "one, or a name, run it with --url https://NAME:PORT",

@@ -11,6 +11,7 @@ import fcntl
 import gc
 import hashlib
 import os
+import shlex
 import signal
 import ssl
 import sys
@@ -191,7 +192,8 @@ async def _serve(
         if not desk.state.is_adopted:
             shown = identity.fingerprint(desk.identity)
             shown += f":{desk.code}" if desk.code else ""
-            say(f"adopt it: edgectl hub adopt {settings.url} --fingerprint {shown}")
+            url = shlex.quote(settings.url)
+            say(f"adopt it: edgectl hub adopt {url} --fingerprint {shown}")
         link = Link(desk=desk, settings=settings, rng=SystemRandom(), say=say)
         link.check = mandate.pulse.confirm if mandate else None
         async with asyncio.TaskGroup() as group:

@@ -8,6 +8,7 @@ is touched, and everything is gone at the end, also after Ctrl-C.
 import argparse
 import json
 import os
+import shlex
 import shutil
 import signal
 import subprocess
@@ -170,7 +171,7 @@ def _look_around(stage: Stage) -> None:
     _say(f"See it in your browser: {status['dashboard']}")
     print("Try `edgectl` in another terminal with these variables:")
     for name in ("EDGE_HOME", "EDGE_LAB_HOME"):
-        print(f"  export {name}={stage.environment[name]}")
+        print(f"  export {name}={shlex.quote(stage.environment[name])}")
     input("Press Enter to remove everything. ")
 
 

@@ -6,6 +6,7 @@ empty at first; what is only read, and is short text, comes along as `files`.
 
 import posixpath
 import re
+import shlex
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
 
@@ -221,7 +222,9 @@ def _not_shared(
     if declared.get("name") or (external and (external.is_map or external.flag())):
         said = f"{mount.source} is a volume of this deployment alone, empty at first"
         place = f"{service.project.name}/{service.workload}:{mount.target}"
-        yield Remark(f"{said}; fill it with: edgectl cp FOLDER/. {place}", mount.at)
+        yield Remark(
+            f"{said}; fill it with: edgectl cp FOLDER/. {shlex.quote(place)}", mount.at
+        )
 
 
 def _mounted(mount: Mount, options: Spot) -> Iterator[Outcome]:
@@ -283,7 +286,7 @@ def _kept(
     said = f"{mount.source} is the volume {name!r} of the device, empty at first"
     if is_full:
         place = f"{service.project.name}/{service.workload}:{mount.target}"
-        said += f"; fill it with: edgectl cp {folder}/. {place}"
+        said += f"; fill it with: {shlex.join(('edgectl', 'cp', f'{folder}/.', place))}"
     yield Remark(said, mount.at)
 
 

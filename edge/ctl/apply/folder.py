@@ -1,6 +1,7 @@
 """A folder as people keep it in git: manifests, and what they say of the fleet."""
 
 import re
+import shlex
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -57,7 +58,8 @@ def refuse_alone(file: Path, fleet: str) -> None:
     if found.images_from:
         problem = "cannot deploy it alone: the images of its folder are pinned"
         raise ManifestError(
-            f"{problem}; run `edgectl apply {file.parent}`", file=str(file)
+            f"{problem}; run `edgectl apply {shlex.quote(str(file.parent))}`",
+            file=str(file),
         )
 
 

@@ -1,5 +1,6 @@
 """`edgectl apply`, `pin` and `show`: folders of manifests, to and from the fleet."""
 
+import shlex
 from pathlib import Path
 
 import click
@@ -74,7 +75,7 @@ def pin(chosen: Chosen, folder: Path) -> None:
         found = promoting.pin(opened, folder)
     listed = tables.table(("IMAGE", "DIGEST"), sorted(found.items()))
     terminal.show(chosen.data(found) if chosen.is_json else listed)
-    terminal.tell(f"`edgectl apply {folder}` runs these")
+    terminal.tell(f"`edgectl apply {shlex.quote(str(folder))}` runs these")
 
 
 @click.command("show")

@@ -1,5 +1,6 @@
 """`edgectl convert`: the manifest for a Compose file, to keep and to change."""
 
+import shlex
 from pathlib import Path
 
 import click
@@ -29,7 +30,8 @@ def convert(chosen: Chosen, *, file: Path, picked: Picked) -> None:
         terminal.tell(each)
     for one in {each.name: each for each in found.secrets}.values():
         secret = f"{found.content['name']}/{one.name}"
-        said = f"edgectl secret set {secret} --from-file {one.file or '-'}"
+        source = shlex.quote(str(one.file or "-"))
+        said = f"edgectl secret set {secret} --from-file {source}"
         terminal.tell(f"set the secret {secret}, which the manifest names: {said}")
     for name in found.files:
         terminal.tell(f"put the text of the config {name} into the file {name}")

@@ -1,5 +1,7 @@
 """`edgectl key`: the operator's key in the agent, so that nothing has to be typed."""
 
+import shlex
+
 import click
 
 from edge.ctl.fleet.fleet import OPERATOR_KEY, open_fleet
@@ -68,4 +70,5 @@ def make(chosen: Chosen, name: str, *, no_passphrase: bool) -> None:
     made = keys.make("operator", name, passphrase)
     keys.write(path, made)
     terminal.tell("on the machine with the root key, run:")
-    terminal.show(f"edgectl operator add {name} --key={made.public} --seal={made.seal}")
+    options = f"--key={made.public} --seal={made.seal}"
+    terminal.show(f"edgectl operator add {shlex.quote(name)} {options}")

@@ -4,6 +4,7 @@ It leaves all rules to extensions, so ours are the source of a small one, which 
 every edition. A script compiles it, and puts the keys into the files that Java reads.
 """
 
+import shlex
 from collections.abc import Iterator, Mapping
 
 from hub.broker.mosquitto_config import CA, CERTIFICATE, CRL, KEY, Limits
@@ -50,7 +51,7 @@ set -eu
 umask 077
 home=$(realpath "$1")
 into=$home/extensions/tutti
-cd {at.folder}
+cd {folder}
 openssl pkcs12 -export -in {certificate} -inkey {key} -out server.p12 \\
     -passout pass:no-secret
 rm -f ca.p12
@@ -127,7 +128,14 @@ public class Tutti implements ExtensionMain, SimpleAuthenticator {
 def texts(at: Installation) -> Mapping[str, str]:
     """Return its files by name."""
     source = EXTENSION.replace("@RULES@", "".join(_rules(at)))
-    script = INSTALL.format(at=at, ca=CA, certificate=CERTIFICATE, key=KEY, rules=RULES)
+    script = INSTALL.format(
+        folder=shlex.quote(str(at.folder)),
+        at=at,
+        ca=CA,
+        certificate=CERTIFICATE,
+        key=KEY,
+        rules=RULES,
+    )
     return {
         CONFIG: SETTINGS.format(at=at, limits=Limits()),
         RULES: source.replace("@CRL@", f"{at.folder}/{CRL}"),
