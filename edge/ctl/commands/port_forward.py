@@ -67,16 +67,18 @@ def _listen(port: int) -> socket.socket:
 def _serve(opened: Fleet, node: str, body: Forward, connection: socket.socket) -> None:
     """Serve one connection to its end."""
     try:
-        with connection, calling.call(opened, node, "port-forward", body) as stream:
+        with calling.call(opened, node, "port-forward", body) as stream:
             connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             threading.Thread(target=_up, args=(connection, stream), daemon=True).start()
             with suppress(OSError):
                 while (piece := stream.take()) is not None:
                     connection.sendall(piece)
-                # Closing it ends nothing while the other thread waits for more.
-                connection.shutdown(socket.SHUT_RDWR)
     except EdgeError as error:
         terminal.tell(f"edgectl: {error}")
+    finally:
+        with connection, suppress(OSError):
+            # Closing it ends nothing while the other thread waits for more.
+            connection.shutdown(socket.SHUT_RDWR)
 
 
 def _up(connection: socket.socket, stream: Stream) -> None:
