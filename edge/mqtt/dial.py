@@ -34,6 +34,8 @@ class Way(NamedTuple):
     port: int
     mark: int = 0
     """What the kernel knows the connection by, 0 for nothing."""
+    route: Callable[[str, int], tuple[str, int]] | None = None
+    """Maps each resolved address to the one to connect to, or raises `TrustError`."""
 
 
 class LimitedSocket:
@@ -104,7 +106,7 @@ async def open_socket(
     """
     place = f"{at.host}:{at.port}"
     last: EdgeError = Unreachable(f"cannot resolve {at.host}: no address")
-    for family, address in await _resolve(at.host, at.port, within):
+    for family, address in await resolve(at, within):
         try:
             async with asyncio.timeout(within):
                 plain = _marked(socket.socket(family, socket.SOCK_STREAM), at.mark)
@@ -124,6 +126,29 @@ def own_address(opened: socket.socket) -> str:
     """Return this machine's address on a connection, "" if that is no network's."""
     name = opened.getsockname()
     return str(name[0]) if isinstance(name, tuple) else ""
+
+
+async def resolve(at: Way, within: float) -> list[_Found]:
+    """Return the addresses to try; raise `TrustError` if ``at.route`` denies all."""
+    resolved = await _resolve(at.host, at.port, within)
+    if at.route is None:
+        return resolved
+    allowed: list[_Found] = []
+    denials = []
+    for family, address in resolved:
+        original = (str(address[0]), at.port)
+        try:
+            routed = at.route(*original)
+        except TrustError as error:
+            denials.append(error)
+            continue
+        if routed == original:  # keeps the interface of an IPv6 address
+            allowed.append((family, address))
+        else:
+            allowed += _look_up(*routed, socket.AI_NUMERICHOST)
+    if denials and not allowed:
+        raise denials[0]
+    return allowed
 
 
 async def _resolve(host: str, port: int, within: float) -> list[_Found]:

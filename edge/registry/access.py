@@ -7,7 +7,7 @@ adds is ignored by this one.
 
 import hashlib
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 
 import msgspec
 
@@ -77,6 +77,27 @@ def chosen(image: str, known: Callable[[str], Access | None]) -> Access | None:
         return None
     mirror = next((each.mirror for each in found if each.mirror), None)
     return msgspec.structs.replace(found[0], mirror=mirror)
+
+
+def chosen_for(
+    image: str,
+    scopes: Collection[str],
+    known: Callable[[str], Access | None],
+    scope_of: Callable[[str], str],
+) -> Access | None:
+    """Return `chosen` for an image that deployments of ``scopes`` use.
+
+    ``scope_of`` returns the scope that sealed the login of a place. A scope's login
+    never overrides a fleet-wide one for an image that another scope uses. It still
+    applies where there is no other, because deployments may rely on it.
+    """
+
+    def preferred(place: str) -> Access | None:
+        owner = scope_of(place)
+        is_foreign = owner and any(scope != owner for scope in scopes)
+        return None if is_foreign else known(place)
+
+    return chosen(image, preferred) or chosen(image, known)
 
 
 def registry(place: str) -> str:

@@ -27,7 +27,7 @@ import base64
 import os
 import ssl
 import time
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from typing import Self
 from urllib.parse import quote, urlencode
@@ -111,8 +111,14 @@ class Client:
         name: str,
         access: Access = ANYBODY,
         environment: Mapping[str, str] = os.environ,
+        check_peer: Callable[[str, int], None] | None = None,
     ) -> None:
-        """Connect to nobody yet; ``environment`` says which proxy is used."""
+        """Connect to nobody yet; ``environment`` says which proxy is used.
+
+        ``check_peer`` gets the address and port of each direct connection before any
+        request is sent, and raises to deny it.
+        """
+        self._check_peer = check_peer
         self.name = name
         self._place = access.registry or name  # what `edgectl registry login` renews
         self._access = access
@@ -267,10 +273,17 @@ class Client:
         if at.scheme == "http":
             if not self._access.is_plain:
                 raise WireError(f"cannot ask {at} for {self.name}: it is not encrypted")
-            return HttpConnection(at, None, proxy)
-        if self._context is None:
-            self._context = _context(self._access.ca)
-        return HttpConnection(at, self._context, proxy)
+            connection = HttpConnection(at, None, proxy)
+        else:
+            self._context = self._context or _context(self._access.ca)
+            connection = HttpConnection(at, self._context, proxy)
+        if self._check_peer and not proxy:
+            try:
+                self._check_peer(*connection.peer)
+            except BaseException:
+                connection.close()
+                raise
+        return connection
 
     def _log_in(self, headers: tuple[str, ...], repository: str) -> None:
         """Keep what the registry wants to be told with each question."""

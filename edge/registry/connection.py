@@ -162,6 +162,15 @@ class HttpConnection:
         """Close it."""
         self.close()
 
+    @property
+    def peer(self) -> tuple[str, int]:
+        """Return the address and port it is connected to; raise `Unreachable`."""
+        try:
+            address, port, *_ = self._inner.sock.getpeername()
+        except OSError as error:
+            raise _broken(self.at, error) from error
+        return str(address), int(port)
+
     def close(self) -> None:
         """Close it; a second time is fine."""
         self._inner.close()

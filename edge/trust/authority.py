@@ -101,6 +101,22 @@ def consent(claim: Claim, reaches: Reach, beyond: str) -> Refused | None:
     return Refused(reason="out-of-scope", problem=beyond)
 
 
+def signers_cover(
+    ledger: Ledger, scope: str, signers: Iterable[str], reaches: Reach
+) -> bool:
+    """Return whether the signers of an accepted document have a right today.
+
+    ``scope`` is the document's; only an operator without a scope signs for "". Root
+    may have raised the threshold since, so all signers together are always enough.
+    """
+    if not scope:
+        return True
+    known = (ledger.operators[key].scope for key in signers if key in ledger.operators)
+    granted = [reaches(each) for each in known if each.name in {"", scope}]
+    threshold = ledger.trust.operator_threshold if ledger.trust else 1
+    return bool(granted) and sum(granted) >= min(threshold, len(granted))
+
+
 def covers_device(scope: Scope, site: str, labels: Mapping[str, str]) -> bool:
     """Return whether a scope reaches a device at ``site`` that carries ``labels``."""
     if scope.sites and site not in scope.sites:

@@ -78,3 +78,22 @@ def test_two_registries_never_share_a_name():
     """Whatever is left out of it."""
     assert access.secret_name("a.b:50") != access.secret_name("a-b.50")
     assert access.secret_name("Quay.io") == access.secret_name("quay.io")
+
+
+@pytest.mark.parametrize(
+    ("logins", "scopes", "expected"),
+    [
+        ({"r.example": "", "r.example/x": "x"}, ["x"], "r.example/x"),
+        ({"r.example": "", "r.example/x": "x"}, [""], "r.example"),
+        ({"r.example": "", "r.example/x": "x"}, ["x", "y"], "r.example"),
+        ({"r.example": "y", "r.example/x": "x"}, ["y"], "r.example"),
+        ({"r.example/x": "x"}, [""], "r.example/x"),
+    ],
+)
+def test_a_scopes_login_is_the_last_resort_for_other_scopes(logins, scopes, expected):
+    """``logins`` maps each place to the scope that sealed its login."""
+    known = {place: Access(registry=place, username="u") for place in logins}
+    chosen = access.chosen_for(
+        "r.example/x/web", scopes, known.get, lambda place: logins.get(place, "")
+    )
+    assert chosen.registry == expected

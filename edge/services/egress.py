@@ -1,0 +1,143 @@
+"""Egress policy for connections that the daemon opens on a workload's behalf.
+
+Health probes, function subscriptions, port forwarding and image pulls start in the
+device's network namespace, where the container firewall does not apply. This module
+decides where they may go, by the address classes of `zones`. Devices check the resolved
+address of every connection; `edgectl` checks literal addresses before it signs.
+"""
+
+from collections.abc import Iterable, Iterator, Mapping
+from urllib.parse import urlsplit
+
+from msgspec import Struct, field
+
+from edge.documents import Deployment
+from edge.errors import TrustError
+from edge.model import Health, Port, Workload
+from edge.placement import ports
+from edge.runs import sources
+from edge.services import addresses, policy, zones
+
+LOOPBACK = "127.0.0.1"
+HTTP_PORT = 80
+
+Endpoint = tuple[str, int]
+"""A host or address, and a TCP port."""
+
+
+class EgressPolicy(Struct, frozen=True, kw_only=True):
+    """What one workload may reach. The default allows external addresses only."""
+
+    has_host_access: bool = False
+    """Whether its signers have no scope, or one with ``--host``."""
+    is_host_network: bool = False
+    """Such a container can open every connection that the daemon can."""
+    services: frozenset[Endpoint] = frozenset()
+    """The services that it may call."""
+    published: Mapping[int, Endpoint] = field(default_factory=dict)
+    """Host port → container address and port, for its own deployment."""
+
+    def route(self, address: str, port: int) -> Endpoint:
+        """Return where to connect for a resolved address; raise `TrustError` if denied.
+
+        Without host access, a published port at localhost is mapped to its container.
+        The host port could belong to another program while that container is down.
+        """
+        zone = zones.zone_of(address)
+        if zone == "external" or self.is_host_network:
+            return address, port
+        if zone == "overlay":
+            if (address, port) in self.services:
+                return address, port
+            problem = "it is not a service that this workload may call"
+            remedy = "add `calls` here and `accepts` to the service"
+        elif self.has_host_access:
+            return address, port
+        elif zone == "loopback" and port in self.published:
+            return self.published[port]
+        else:
+            problem = "the device's own addresses are beyond the operator's scope"
+            remedy = (
+                "leave the host out of a probe, name a broker by its workload, or have "
+                "root run `edgectl operator add NAME … --host`"
+            )
+        denied = f"may not connect to port {port} of {address}: {problem}"
+        raise TrustError("out-of-scope", f"{denied}; {remedy}")
+
+
+def container_address(workload: Workload, address: str) -> str:
+    """Return where a container listens, "" if nowhere; ``address`` is Podman's.
+
+    Loopback is the container's only if it shares the device's network.
+    """
+    return LOOPBACK if workload.network == "host" else address
+
+
+def probe_endpoint(health: Health) -> Endpoint:
+    """Return host and port of an HTTP or TCP probe; the host "" is the container."""
+    if health.http:
+        url = urlsplit(health.http)
+        return url.hostname or "", url.port or HTTP_PORT
+    host, _, port = health.tcp.rpartition(":")
+    return host.strip("[]"), int(port)
+
+
+def destinations(workload: Workload) -> dict[str, Endpoint]:
+    """Return manifest key → host and port, for each host that a workload names."""
+    health, run = workload.health, workload.run
+    named: dict[str, Endpoint] = {}
+    if health and not health.command:
+        named["health.http" if health.http else "health.tcp"] = probe_endpoint(health)
+    if run and run.topic:
+        source = sources.read(run.topic)
+        named["run.topic"] = (source.host, source.port)
+    return {key: endpoint for key, endpoint in named.items() if endpoint[0]}
+
+
+def callable_services(
+    deployments: Mapping[str, Deployment], deployment: str, workload: str
+) -> frozenset[Endpoint]:
+    """Return the TCP endpoints that the network policy opens to a workload."""
+    return frozenset(
+        (name.address, served.port)
+        for name in policy.reached(deployments, deployment, workload)
+        for served in name.service.serves
+        if served.protocol == "tcp"
+    )
+
+
+def published_ports(mapped: Iterable[Port], address: str) -> dict[int, Endpoint]:
+    """Return `EgressPolicy.published` for one container."""
+    tcp = (each for each in mapped if each.protocol == "tcp")
+    return {each.host: (address, each.container) for each in tcp} if address else {}
+
+
+def problems(deployment: Deployment, *, has_host_access: bool) -> Iterator[str]:
+    """Yield the destinations of a deployment that every device would deny.
+
+    Host names are left to the device. A service in ``calls`` passes, because its
+    ``accepts`` may be deployed later.
+    """
+    siblings = [f"{deployment.name}/{each.name}" for each in deployment.workloads]
+    mapped = [
+        port for each in deployment.workloads for port in ports.of_containers(each)
+    ]
+    for workload in deployment.workloads:
+        for key, (host, port) in destinations(workload).items():
+            services = (each.partition("/") for each in (*siblings, *workload.calls))
+            expected = EgressPolicy(
+                has_host_access=has_host_access,
+                is_host_network=workload.network == "host",
+                services=frozenset(
+                    (addresses.address(owner, name), port)
+                    for owner, _, name in services
+                ),
+                published=published_ports(mapped, LOOPBACK),
+            )
+            is_localhost = host.lower() == "localhost" and key != "run.topic"
+            try:
+                expected.route(LOOPBACK if is_localhost else host, port)
+            except ValueError:
+                continue
+            except TrustError as error:
+                yield f"workload.{workload.name}.{key} {error}"

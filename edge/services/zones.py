@@ -1,0 +1,49 @@
+"""Classifies the addresses that the daemon connects to, for the `egress` policy.
+
+A module of its own, because the image relay process must not load the document model.
+"""
+
+from ipaddress import IPv6Address, ip_address, ip_network
+from typing import Literal
+
+from edge.errors import RequestError
+
+GATEWAY = ip_address("240.0.0.1")
+"""The device's address as its containers see it."""
+OVERLAY = (ip_network("240.0.0.0/7"), ip_network("fd54:7574:7469::/48"))
+"""Addresses of containers and services."""
+FORBIDDEN = 403
+
+Zone = Literal["loopback", "device", "overlay", "external"]
+
+
+class RedirectGuard:
+    """Keeps one registry from sending its client to the device or to containers.
+
+    The first connection goes to the registry itself, which may be on the device.
+    """
+
+    def __init__(self) -> None:
+        """Start before the first connection."""
+        self._registry: tuple[str, int] | None = None
+
+    def check(self, address: str, port: int) -> None:
+        """Raise `RequestError` if no request may be sent to this peer."""
+        self._registry = self._registry or (address, port)
+        if (address, port) != self._registry and zone_of(address) != "external":
+            problem = f"the registry redirects to port {port} of {address}"
+            remedy = "use a registry that does not, or an operator with `--host`"
+            text = f"{problem}, which is beyond the operator's scope; {remedy}"
+            raise RequestError(FORBIDDEN, "out-of-scope", text)
+
+
+def zone_of(address: str) -> Zone:
+    """Classify an IP address; raise `ValueError` for a host name."""
+    parsed = ip_address(address)
+    if isinstance(parsed, IPv6Address) and parsed.ipv4_mapped:
+        parsed = parsed.ipv4_mapped
+    if parsed.is_loopback or parsed.is_unspecified:  # Linux treats both alike
+        return "loopback"
+    if parsed.is_link_local or parsed == GATEWAY:
+        return "device"
+    return "overlay" if any(parsed in each for each in OVERLAY) else "external"
