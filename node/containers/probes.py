@@ -8,18 +8,24 @@ An outcome is a value: "" for well, else a sentence for people.
 
 import asyncio
 import os
+from collections.abc import Callable
 from urllib.parse import urlsplit
 
-from edge.errors import TemporaryError
+from msgspec.structs import replace
+
+from edge.errors import TemporaryError, TrustError
 from edge.model import Health, Workload
+from edge.mqtt import dial
+from edge.mqtt.dial import Way
+from edge.services import egress
+from edge.services.egress import HTTP_PORT, LOOPBACK, EgressPolicy
 from node.containers import secret_mounts
 from node.containers.replica import Container
 from node.containers.runtime import Runtime
 
 LINE_MAX = 1024  # bytes of a status line; RFC 9112 suggests far more for requests only
-LOOPBACK = "127.0.0.1"
 STATUS_AT = slice(9, 12)  # of "HTTP/1.1 200 OK"
-HTTP_PORT = 80
+Streams = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 
 
 class Prober:
@@ -33,8 +39,16 @@ class Prober:
         self._addresses: dict[str, dict[str, str]] = {}
         """Slot → address of each life: two, where an elder runs on."""
 
-    async def probe(self, container: Container, workload: Workload) -> str:
-        """Return "" when the replica works, else why not; "" without a health check."""
+    async def probe(
+        self,
+        container: Container,
+        workload: Workload,
+        policy: Callable[[], EgressPolicy] = EgressPolicy,
+    ) -> str:
+        """Return "" when the replica works, else why not; "" without a health check.
+
+        ``policy`` is only called for a probe that names a host.
+        """
         health = workload.health
         if health is None:
             return ""
@@ -42,25 +56,42 @@ class Prober:
         began = clock()
         try:
             async with asyncio.timeout(health.timeout):
-                problem = await self._ask(container, workload, health)
+                problem = await self._ask(container, workload, health, policy)
             self.took[container.slot] = clock() - began
             return problem
         except TimeoutError:
             return f"no answer within {health.timeout:g} s"
-        except TemporaryError as error:
+        except (TemporaryError, TrustError) as error:
             return str(error)
         except OSError as error:
             return f"cannot connect to {_place(health)}: {_why(error)}"
 
     async def _ask(
-        self, container: Container, workload: Workload, health: Health
+        self,
+        container: Container,
+        workload: Workload,
+        health: Health,
+        policy: Callable[[], EgressPolicy],
     ) -> str:
         if health.command:
             return await self._command(container, workload, health)
         address = await self._address(container, workload)
+        host, port = egress.probe_endpoint(health)
+        if host:
+            # The policy lacks the address of a container on Podman's network.
+            own = egress.published_ports(workload.ports, address)
+            rules = policy()
+            rules = replace(rules, published={**rules.published, **own})
+            at = Way(host, port, route=rules.route)
+        elif address:
+            at = Way(address, port)
+        else:
+            return "cannot connect: the replica has no address"
+        streams = await _connect(at, health.timeout)
         if health.http:
-            return await _http(health.http, address)
-        return await _tcp(health.tcp, address)
+            return await _http(health.http, at, streams)
+        streams[1].close()
+        return ""
 
     async def _address(self, container: Container, workload: Workload) -> str:
         if workload.network == "host":
@@ -82,15 +113,25 @@ class Prober:
         return "" if code == 0 else f"{health.command[0]} ended with exit code {code}"
 
 
-async def _http(url: str, address: str) -> str:
+async def _connect(at: Way, within: float) -> Streams:
+    """Connect to the first permitted address that accepts the connection."""
+    failure = OSError()
+    for _, address in await dial.resolve(at, within):
+        try:
+            return await asyncio.open_connection(
+                str(address[0]), int(address[1]), limit=LINE_MAX
+            )
+        except OSError as error:
+            failure = error
+    raise failure
+
+
+async def _http(url: str, at: Way, streams: Streams) -> str:
     parts = urlsplit(url)
-    host, port = parts.hostname or address, parts.port or HTTP_PORT
-    if not host:
-        return "cannot connect: the replica has no address"
     path = (parts.path or "/") + (f"?{parts.query}" if parts.query else "")
-    request = f"GET {path} HTTP/1.1\r\nHost: {_host(host)}:{port}\r\n"
+    request = f"GET {path} HTTP/1.1\r\nHost: {_host(at.host)}:{at.port}\r\n"
     request += "User-Agent: tutti\r\nAccept: */*\r\nConnection: close\r\n\r\n"
-    reader, writer = await asyncio.open_connection(host, port, limit=LINE_MAX)
+    reader, writer = streams
     try:
         writer.write(request.encode("ascii", "replace"))
         line = await reader.readuntil(b"\n")
@@ -99,16 +140,6 @@ async def _http(url: str, address: str) -> str:
     finally:
         writer.close()
     return _judge(line)
-
-
-async def _tcp(place: str, address: str) -> str:
-    host, _, port = place.rpartition(":")
-    host = host.strip("[]") or address
-    if not host:
-        return "cannot connect: the replica has no address"
-    _, writer = await asyncio.open_connection(host, int(port))
-    writer.close()
-    return ""
 
 
 def _place(health: Health) -> str:

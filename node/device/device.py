@@ -6,7 +6,7 @@ start and judges every stored document again on all others.
 
 import fcntl
 import os
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Collection, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
@@ -73,12 +73,19 @@ class Device(Struct, frozen=True, kw_only=True):
             raise TrustError("not-sealed-to-us", problem)
         return trust.open_secret(document, me.seal, self.ledger)
 
-    def registry_access(self, image: str) -> Access | None:
+    def registry_access(
+        self, image: str, scopes: Collection[str] = ()
+    ) -> Access | None:
         """Return how operators let this device fetch an image, None if they did not.
 
-        ``image`` as it is signed: ``registry.example:5000/shop/till``.
+        ``image`` as it is signed: ``registry.example:5000/shop/till``. ``scopes`` are
+        those of the deployments that use it.
         """
-        return access.chosen(image, self._access)
+        return access.chosen_for(image, scopes, self._access, self._login_scope)
+
+    def _login_scope(self, place: str) -> str:
+        stream = f"secret/{access.secret_name(place)}/{self.identity.device}"
+        return self.ledger.owner(stream) or ""
 
     def _access(self, place: str) -> Access | None:
         try:

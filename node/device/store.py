@@ -26,7 +26,7 @@ import msgspec
 
 from edge import documents, envelope, files, model
 from edge.documents import Deployment, Document, Secret, Tombstone, Trust, kinds
-from edge.errors import Damaged, StoreError
+from edge.errors import Damaged, StoreError, WireError
 from edge.trust import Accepted, Head, Known, Ledger, judge
 from node.device import checksum
 
@@ -127,6 +127,14 @@ class Store:
         sealed = envelope.decode(data)
         document = documents.parse(sealed.payload_type, sealed.body)
         return document if isinstance(document, Deployment) else None
+
+    def signers(self, name: str, version: int) -> frozenset[str]:
+        """Return the keys that signed a kept revision; none if it is unreadable."""
+        data = _content(self.documents / f"deployment+{name}.{version}.json")
+        try:
+            return envelope.signers(envelope.decode(data))
+        except WireError:
+            return frozenset()
 
     def prune(self, ledger: Ledger, places: Iterable[model.ReplicaPlace]) -> None:
         """Remove revisions that are no longer `needed`, and boxes that are `spent`."""

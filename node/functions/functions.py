@@ -19,6 +19,7 @@ from node.containers.replica import Replica
 from node.desired.agent import Agent
 from node.functions import places
 from node.functions.listening import Listening
+from node.network import permissions
 from node.network.table import ADMITTED, EVERY_IPV4, Ear
 from node.network.traffic import Traffic
 from node.runs.runs import Runs
@@ -28,7 +29,7 @@ LOOK_EVERY = 0.05
 AGAIN_AFTER = 5.0
 """Seconds until a port that is taken is tried again."""
 
-Cause = tuple[Run | None, tuple[Port, ...]]
+Cause = tuple[Run | None, tuple[Port, ...], tuple[bool, ...]]
 """Where messages come from; while that stays, a function keeps its ear."""
 
 
@@ -54,7 +55,7 @@ class Functions(Struct, kw_only=True):
                     if each.workload.run and each.workload.run.is_function
                 }
                 for slot, (before, task) in list(self._tasks.items()):
-                    if slot not in wanted or _cause(wanted[slot].workload) != before:
+                    if slot not in wanted or self._cause(wanted[slot]) != before:
                         task.cancel()
                         if before[1]:  # its ports may be wanted again at once
                             await asyncio.wait([task])
@@ -62,8 +63,28 @@ class Functions(Struct, kw_only=True):
                         self.runs.troubles.pop(slot, None)
                 for slot in wanted.keys() - self._tasks.keys():
                     task = group.create_task(self._hear(wanted[slot]))
-                    self._tasks[slot] = (_cause(wanted[slot].workload), task)
+                    self._tasks[slot] = (self._cause(wanted[slot]), task)
                 await self.changed.wait()
+
+    def _cause(self, function: Replica) -> Cause:
+        return *_cause(function.workload), self._broker_permissions(function)
+
+    def _broker_permissions(self, function: Replica) -> tuple[bool, ...]:
+        """Return the permissions that an open subscription may depend on.
+
+        When one changes, the subscription is closed and checked again.
+        """
+        run = function.workload.run
+        if not (run and run.topic):
+            return ()
+        source = sources.read(run.topic)
+        reached = policy.reached(
+            self.agent.ledger.deployments, function.deployment, function.workload.name
+        )
+        may_call = any(source.host in {each.name, each.address} for each in reached)
+        if may_call or not source.is_address:
+            return (may_call,)
+        return may_call, permissions.egress_policy(self.agent, function).has_host_access
 
     async def _hear(self, function: Replica) -> None:
         cause = function.workload.run
@@ -84,6 +105,9 @@ class Functions(Struct, kw_only=True):
                 policy.reached(ledger.deployments, of, workload),
                 self.traffic.view("").table,
             ),
+            route=lambda address, port: permissions.egress_policy(
+                self.agent, function
+            ).route(address, port),
             came=self.runs.woken,
             says=lambda trouble: self._note(function.slot, trouble),
         ).run()
@@ -167,7 +191,7 @@ class Functions(Struct, kw_only=True):
             self.runs.woken()
 
 
-def _cause(function: Workload) -> Cause:
+def _cause(function: Workload) -> tuple[Run | None, tuple[Port, ...]]:
     run = function.run
     if run and run.http:  # callers notice nothing of a new version
         run = Run(http=run.http, http_private=run.http_private)

@@ -14,6 +14,7 @@ from msgspec import Struct
 from edge.errors import StoreError
 from edge.mqtt.client import Broker, Disconnected, Message, Settings
 from edge.mqtt.dial import Way
+from edge.services.egress import Endpoint
 from node.functions.places import BrokerPlace
 from node.runs.inbox import Inbox
 
@@ -31,6 +32,8 @@ class Listening(Struct, frozen=True, kw_only=True):
     inbox: Inbox
     where: Callable[[], BrokerPlace | str]
     """Returns where the broker is now, or why it cannot be reached."""
+    route: Callable[[str, int], Endpoint]
+    """The egress check, for a broker that the manifest names by host or address."""
     came: Callable[[], None]
     """Called when there is a new message."""
     says: Callable[[str], None]
@@ -51,7 +54,8 @@ class Listening(Struct, frozen=True, kw_only=True):
         settings = Settings(
             host=way.host,
             port=way.port,
-            through=Way(*way),
+            # Only a replica of a service that the function may call has a mark.
+            through=Way(*way, route=None if way.mark else self.route),
             client_id=self.client_id,
             clean_start=self.inbox.is_new,
             session_for=KEPT_FOR,

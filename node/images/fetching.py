@@ -29,6 +29,8 @@ class Fetching(Struct, kw_only=True):
     room: Callable[[], Room]
     folder: Path
     """The device's state: what came of slow layers is kept in there."""
+    is_confined: Callable[[str], bool] = lambda _: False
+    """Returns `Fetch.is_confined` for an image."""
     needed: dict[str, int] = field(default_factory=dict)
     """Image ID → bytes of disk, for those that there was no room for."""
     _failed: dict[str, tuple[str, Access | None]] = field(default_factory=dict)
@@ -128,6 +130,7 @@ class Fetching(Struct, kw_only=True):
             access=access,
             store=str(await self.runtime.store()),
             reserve=DISK_RESERVE,
+            is_confined=self.is_confined(reference),
         )
 
     async def _relayed(self, pull: Pull, order: Fetch) -> None:

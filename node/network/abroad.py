@@ -16,7 +16,7 @@ from edge.model import Port, Serve
 from edge.names import SLOT
 from edge.placement.ports import function_port
 from edge.services.policy import DOMAIN
-from edge.trust import Ledger
+from edge.trust import Ledger, authority
 from netmesh.view import View
 from node.containers.network import cable
 
@@ -170,39 +170,50 @@ def _remote(number: int, slot: str, body: bytes, is_holder: bool) -> Remote | No
     )
 
 
-def shared(deployments: Mapping[str, Deployment]) -> dict[Workload, tuple[Port, ...]]:
-    """Return the ports that every device of a site answers on, by their workload."""
+def shared(ledger: Ledger, device: str) -> dict[Workload, tuple[Port, ...]]:
+    """Return the site-wide ports that a device answers on, by their workload.
+
+    A scope's ports stay on the devices that have its labels. Deployments without a
+    scope come first: where two ask for the same port, the first one gets it.
+    """
+    word = ledger.word_on(device)
+    labels = word.labels if word else {}
+    ordered = sorted(ledger.deployments.values(), key=lambda e: (bool(e.scope), e.name))
     return {
-        (name, each.name): each.ports
-        for name, deployment in deployments.items()
-        for each in deployment.workloads
-        if each.publish == "site"
+        (deployment.name, workload.name): workload.ports
+        for deployment in ordered
+        for workload in sorted(deployment.workloads, key=lambda each: each.name)
+        if workload.publish == "site"
+        and authority.signers_cover(
+            ledger,
+            deployment.scope,
+            ledger.signed.get(deployment.stream, ()),
+            lambda scope: scope.labels.items() <= labels.items(),
+        )
     }
 
 
 def lan_names(ledger: Ledger, view: View) -> LanNames:
     """Return what the LAN may ask for: name → addresses, and SRV records of its ports.
 
-    That is what the whole site answers on, so each device that is there will do. Only
-    where an operator wants it.
+    That is what the whole site answers on, so each online device that has the port will
+    do. Only where an operator wants it.
     """
     site = ledger.site_of(ledger.me)
     settings = ledger.newest(SiteSettings).get(site)
     if settings is None or not settings.dns or ledger.plan is None:
         return {}
-    here = tuple(
-        each.address
-        for each in ledger.plan.members
-        if each.address and (each.device == ledger.me or _is_there(view, each.device))
-    )
-    return {
-        f"{workload}.{deployment}.{DOMAIN}": (
-            here,
-            tuple(f"_{port.host}._{port.protocol}" for port in ports),
-        )
-        for (deployment, workload), ports in sorted(shared(ledger.deployments).items())
-        if here
-    }
+    records: dict[str, tuple[tuple[str, ...], tuple[str, ...]]] = {}
+    for member in ledger.plan.members:
+        is_online = member.device == ledger.me or _is_there(view, member.device)
+        if not (member.address and is_online):
+            continue
+        for (deployment, workload), ports in shared(ledger, member.device).items():
+            name = f"{workload}.{deployment}.{DOMAIN}"
+            addresses = records[name][0] if name in records else ()
+            services = tuple(f"_{port.host}._{port.protocol}" for port in ports)
+            records[name] = ((*addresses, member.address), services)
+    return dict(sorted(records.items()))
 
 
 def entrances(

@@ -161,7 +161,7 @@ class Surroundings:
             for each in policy.services(deployments)
             if (each.deployment, each.workload) in here
         }
-        self._shared = abroad.shared(deployments)
+        self._shared = abroad.shared(self._agent.ledger, self._agent.ledger.me)
         self._http = abroad.functions(deployments)
         entrances = abroad.entrances(served, self._shared, here)
         self._served = abroad.without_functions(entrances, self._http)

@@ -75,7 +75,7 @@ class Wires(Struct, frozen=True, kw_only=True):
     remotes: Collection[Remote] = ()
     """Healthy containers of neighbours."""
     shared: Mapping[tuple[str, str], Collection[Port]] = field(default_factory=dict)
-    """Ports of workloads that the whole site answers on."""
+    """Ports of workloads that the whole site answers on, in order of precedence."""
     elsewhere: Collection[Service] = ()
     """Services that answer at other sites."""
     far: Collection[str] = ()
@@ -133,7 +133,7 @@ def _balanced(
             if (served.port, served.protocol) == (wires.http.get(own), "tcp"):
                 ends = _ears(own, wires) or _far_ears(own, wires)
             yield from _shared_out("replicas", key, ends)
-    for own, addresses in sorted(away.items()):
+    for own, addresses in away.items():
         for port in wires.shared[own]:
             key = f"{port.protocol} . {port.host}"
             ends = [f"{each} . {port.container}" for each in addresses]

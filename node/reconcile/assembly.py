@@ -20,6 +20,7 @@ from node.images.collection import Collection, Stock
 from node.images.fetching import Fetching
 from node.images.mending import Mending
 from node.images.relay.process import RelayProcess
+from node.network import permissions
 from node.reconcile.loop import Admit, Dismiss, Work
 from node.reconcile.probing import Probing
 from node.reconcile.storage_limits import StorageLimits
@@ -61,7 +62,8 @@ def work(supplies: Supplies) -> Work:
     fetching = Fetching(
         runtime=runtime,
         relay=RelayProcess(supplies.bell.plan),
-        access=agent.device.registry_access,
+        access=lambda image: permissions.registry_access(agent, image),
+        is_confined=lambda image: permissions.is_image_confined(agent, image),
         room=lambda: supplies.room,
         folder=settings.state,
     )

@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import Callable, Iterable
+from functools import partial
 
 from msgspec import Struct, field
 
@@ -12,6 +13,7 @@ from node.containers.probes import Prober
 from node.containers.replica import Container, Replica, Verdict
 from node.desired.agent import Agent
 from node.desired.wakeup import Bell
+from node.network import permissions
 from node.reconcile import health
 from node.reconcile.health import Pulse
 
@@ -72,11 +74,12 @@ class Probing(Struct, kw_only=True):
         check = replica.workload.health
         if check is None:
             return
+        policy = partial(permissions.egress_policy, self.agent, replica)
         pulse = health.begin(self.clock(), check)
         while True:
             self.pulses[container.life] = pulse
             await asyncio.sleep(max(0.0, pulse.next_at - self.clock()))
-            problem = await self.prober.probe(container, replica.workload)
+            problem = await self.prober.probe(container, replica.workload, policy)
             before, pulse = pulse, health.record(pulse, check, self.clock(), problem)
             if pulse.verdict != before.verdict:
                 self.pulses[container.life] = pulse

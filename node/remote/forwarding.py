@@ -7,17 +7,24 @@ from contextlib import suppress
 from edge.errors import ConfigError
 from edge.remote.bodies import Forward
 from edge.remote.line import PIECE_MAX
-from node.remote.call import RemoteCall
+from edge.services import egress
+from node.remote.call import RemoteCall, subject
 from node.remote.stream import Stream, beside
 
-LOOPBACK = "127.0.0.1"
 CONNECT_WITHIN = 10.0  # seconds
 
 
 async def serve(call: RemoteCall, stream: Stream) -> None:
     """Pass bytes on until the program in the container closes the connection."""
     asked, container = call.read(Forward), call.container
-    address = await call.place.runtime.address(container.id) or LOOPBACK
+    address = await call.place.runtime.address(container.id)
+    if signed := subject(call.place, container):
+        assert signed.workload is not None  # noqa: S101 - None is for volumes
+        address = egress.container_address(signed.workload, address)
+    if not address:
+        problem = f"cannot forward to {container.slot}: it has no network address"
+        advice = 'it has to be running, and without network = "none"'
+        raise ConfigError(f"{problem}; {advice}")
     try:
         async with asyncio.timeout(CONNECT_WITHIN):
             reader, writer = await asyncio.open_connection(address, asked.port)

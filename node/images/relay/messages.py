@@ -24,6 +24,8 @@ class Fetch(msgspec.Struct, frozen=True, kw_only=True, tag="fetch"):
     """Bytes that stay free on that disk."""
     partial: str = ""
     """The folder where slow layers are kept as they come, "" for none."""
+    is_confined: bool = False
+    """Whether only scoped operators without ``--host`` deployed the image."""
 
 
 class Close(msgspec.Struct, frozen=True, kw_only=True, tag="close"):

@@ -18,6 +18,7 @@ from threading import Lock, Thread
 from edge.errors import EdgeError, TrustError
 from edge.registry import refusals
 from edge.registry.client import Client
+from edge.services.zones import RedirectGuard
 from node.images.relay import messages
 from node.images.relay.messages import Close, Fetch, Heard, Offer, Reached
 from node.images.relay.source import Source
@@ -57,7 +58,11 @@ class RelayServer(ThreadingHTTPServer):
     def _open(self, order: Fetch) -> None:
         source = Source(
             order,
-            lambda place: Client(place.registry, place.access),
+            lambda place: Client(
+                place.registry,
+                place.access,
+                check_peer=RedirectGuard().check if order.is_confined else None,
+            ),
             time.monotonic,
             time.sleep,
             lambda words: self.say(Reached(id=order.id, words=words)),

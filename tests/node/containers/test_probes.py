@@ -6,7 +6,8 @@ from contextlib import asynccontextmanager, suppress
 
 import pytest
 
-from edge.model import Health
+from edge.model import Health, Port
+from edge.services.egress import EgressPolicy
 from node.containers.probes import Prober
 from tests.support.fake_runtime import FakeRuntime
 from tests.support.replicas import a_container, a_replica, a_workload
@@ -69,7 +70,9 @@ async def test_the_request_asks_for_the_signed_path():
     """With the query, and a host for servers that look at it."""
     seen: list[bytes] = []
     async with server(b"HTTP/1.1 200 OK\r\n\r\n", seen) as port:
-        await ask(Health(http=f"http://127.0.0.1:{port}/a?b=c"))
+        workload = a_workload(health=Health(http=f"http://127.0.0.1:{port}/a?b=c"))
+        policy = EgressPolicy(has_host_access=True)
+        await Prober(FakeRuntime()).probe(CONTAINER, workload, lambda: policy)
     assert seen[0].startswith(b"GET /a?b=c HTTP/1.1\r\nHost: 127.0.0.1:")
 
 
@@ -136,3 +139,27 @@ async def test_an_address_is_asked_for_once_in_a_life():
 async def test_nothing_signed_means_nothing_asked():
     """Then running is all that counts."""
     assert await Prober(FakeRuntime()).probe(CONTAINER, a_workload()) == ""
+
+
+@pytest.mark.parametrize(
+    "host", ["127.0.0.1", "localhost", "127.1", "2130706433", "[::ffff:7f00:1]"]
+)
+async def test_a_probe_without_host_access_does_not_reach_the_device(host):
+    """The resolved address counts, however the manifest spells it."""
+    seen: list[bytes] = []
+    async with server(b"HTTP/1.1 200 OK\r\n\r\n", seen) as port:
+        assert await ask(Health(http=f"http://{host}:{port}/do"))
+        assert await ask(Health(tcp=f"{host}:{port}"))
+    assert seen == []
+
+
+async def test_a_probe_of_its_own_published_port_needs_no_host_access():
+    """It goes to the container, and not to the program that has the host port."""
+    async with (
+        server(b"HTTP/1.1 500\r\n\r\n") as host_port,
+        server(b"HTTP/1.1 200 OK\r\n\r\n") as container_port,
+    ):
+        ports = (Port(host=host_port, container=container_port),)
+        assert (
+            await ask(Health(http=f"http://localhost:{host_port}/"), ports=ports) == ""
+        )

@@ -2,10 +2,12 @@
 
 import pytest
 
-from edge.documents import Plan, SiteMember
+from edge import documents
+from edge.documents import Plan, Scope, SiteMember
 from netmesh.view import Peer, View
-from node.network import abroad
+from node.network import abroad, table
 from node.network.abroad import Remote
+from tests.support import builders as a
 
 ONE, OTHER, THIRD = (f"d-{number:024x}" for number in (1, 2, 3))
 GIVEN = {ONE: 1, OTHER: 258}
@@ -86,3 +88,31 @@ def test_a_function_is_asked_at_its_device(containers, address):
     (found,) = abroad.remotes(GIVEN, said, lambda _slot: ONE)
     assert (found.function, found.address) == ("", "")
     assert "240.1.2.1" in found.others
+
+
+def test_a_scopes_site_wide_port_stays_on_its_devices_and_yields_to_the_fleets():
+    """For a deployment that was signed before `edgectl` refused it."""
+    inside, outside = a.Device("n2"), a.Device("n3")
+    team = {"team": "x"}
+    operators = (a.operator(), a.operator("bob", scope=Scope(name="x", labels=team)))
+    web = a.workload(ports=(a.port(8080),), publish="site", require=team)
+    cafe = a.deployment("cafe", scope="x", workloads=(web,))
+    ledger = a.ledger_of(
+        (
+            a.signed(a.trusted(operators=operators)),
+            a.signed(a.voucher()),
+            *(documents.sign(a.member(e), a.JOIN, e.sign) for e in (inside, outside)),
+            a.signed(a.node(inside, labels=team)),
+            a.signed(cafe, a.signing_key("bob")),
+            a.signed(a.deployment("front", workloads=(web,))),
+        )
+    )
+    assert list(abroad.shared(ledger, outside.id)) == [("front", "web")]
+    shared = abroad.shared(ledger, inside.id)
+    assert ("cafe", "web") in shared
+    remotes = [
+        Remote(deployment="cafe", workload="web", address="240.0.2.2"),
+        Remote(deployment="front", workload="web", address="240.0.1.2"),
+    ]
+    rules = table.wanted(table.Wires(shared=shared, remotes=remotes))
+    assert set(rules["shared_to"].values()) == {"240.0.1.2 . 80"}

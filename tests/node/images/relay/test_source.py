@@ -5,6 +5,7 @@ import os
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
+from queue import SimpleQueue
 
 import msgspec
 import pytest
@@ -15,6 +16,7 @@ from edge.registry.client import Client
 from edge.registry.mirrors import PullSource
 from node.images.relay.messages import Fetch
 from node.images.relay.patience import MIRROR_SILENCE_MAX, SILENCE_MAX
+from node.images.relay.server import RelayServer
 from node.images.relay.source import WORTH_KEEPING, Source
 from tests.support.odd_registry import Asked, Odd, Said, odd
 
@@ -247,3 +249,27 @@ def test_mirror_that_goes_away_is_given_up_sooner() -> None:
         with opened(whole, clock, access=access) as (source, _):
             assert b"".join(source.read(DIGEST, 0)) == LAYER
     assert clock.now <= MIRROR_SILENCE_MAX
+
+
+@pytest.mark.parametrize("is_confined", [False, True])
+@pytest.mark.parametrize("status", [307, 401], ids=["redirect", "token service"])
+def test_a_confined_pull_is_not_sent_to_another_port_of_the_device(status, is_confined):
+    """Podman must not try on its own then: it would follow."""
+    with odd(lambda _: Said(404)) as private:
+        url = f"http://{private.name}/do"
+        headers = (("Location", url), ("WWW-Authenticate", f'Bearer realm="{url}"'))
+        with odd(lambda _: Said(status, headers=headers)) as registry:
+            order = Fetch(
+                id="a/b",
+                registry=registry.name,
+                repository="web",
+                manifest=NAME,
+                access=Access(is_plain=True),
+                is_confined=is_confined,
+            )
+            answers: SimpleQueue = SimpleQueue()
+            with RelayServer() as relay:
+                relay.say = answers.put
+                relay.obey(msgspec.json.encode(order))
+                assert not answers.get(timeout=30).is_locked_out
+        assert bool(private.asked) is not is_confined
