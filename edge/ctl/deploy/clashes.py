@@ -1,14 +1,15 @@
-"""Whether two sets of a blue-green rollout can run side by side: their host ports.
+"""Host port conflicts: between the two sets of a blue-green rollout, and across a site.
 
 A workload that the new version leaves as it is has one container for both sets, and
 shares its port with nobody.
 """
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from typing import NamedTuple
 
 from edge.documents import Deployment
 from edge.model import Port, Workload
+from edge.names import SLOT
 from edge.placement import ports
 from edge.rollout import replacement
 
@@ -32,6 +33,46 @@ def clash(old: Deployment, new: Deployment) -> Clash | None:
         for mine, theirs, holder in _shared(workload, old.workloads):
             return Clash(workload.name, _sentence(mine, theirs, holder, old.version))
     return None
+
+
+class SiteClash(NamedTuple):
+    """A port that two workloads publish on every device of the same site."""
+
+    other: Deployment
+    problem: str
+
+
+def site_clashes(
+    deployments: Iterable[Deployment],
+    new: Deployment,
+    sites: Mapping[str, str],
+) -> Iterator[SiteClash]:
+    """Yield the site-wide ports of ``new`` that another workload has as well.
+
+    ``sites`` maps each placed slot, those of ``new`` included, to its device's site.
+    """
+    placed: dict[tuple[str, str], set[str]] = {}
+    for slot, site in sites.items():
+        if parts := SLOT.fullmatch(slot):
+            placed.setdefault((parts["deployment"], parts["workload"]), set()).add(site)
+    published = [
+        (owner, each, {*each.sites, *placed.get((owner.name, each.name), ())})
+        for owner in (new, *(each for each in deployments if each.name != new.name))
+        for each in owner.workloads
+        if each.publish == "site"
+    ]
+    for index, (owner, workload, own_sites) in enumerate(published):
+        if owner is not new:
+            return
+        for other, holder, its_sites in published[index + 1 :]:
+            common = own_sites & its_sites
+            for port, _, _ in _shared(workload, [holder]) if common else ():
+                problem = (
+                    f"{workload.name} and {other.name}/{holder.name} both publish "
+                    f"{ports.spelled(port)} at site {min(common)}, and only one of "
+                    "them can answer; choose another host port"
+                )
+                yield SiteClash(other, problem)
 
 
 def _shared(

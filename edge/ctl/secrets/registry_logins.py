@@ -51,6 +51,20 @@ def known(opened: Fleet) -> dict[str, Access]:
     return {each.registry: each for each in found if each and not each.is_over}
 
 
+def usable(opened: Fleet, scope: str) -> dict[str, Access]:
+    """Return the `known` logins that devices use for the images of a scope."""
+    logins = known(opened)
+
+    def scope_of(place: str) -> str:
+        box = opened.boxes.get(accesses.secret_name(place))
+        return box.scope if box else ""
+
+    chosen = (
+        accesses.chosen_for(each, [scope], logins.get, scope_of) for each in logins
+    )
+    return {each.registry: logins[each.registry] for each in chosen if each}
+
+
 def refused(opened: Fleet) -> dict[str, str]:
     """Return the registries that do not take the fleet's login, with their reason.
 
