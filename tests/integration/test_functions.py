@@ -5,10 +5,12 @@ import shutil
 import subprocess
 import sys
 from collections.abc import Iterator
+from ipaddress import IPv4Address
 from pathlib import Path
 
 import pytest
 
+from edge.services import addresses
 from tests.support import inside, labs
 from tests.support.labs import Lab, wait
 
@@ -143,6 +145,24 @@ def test_each_message_is_a_run_hub_or_no_hub(lab: Lab) -> None:
     wait(lambda: printed() == wanted, "all labels")
     lab.lab("boot", "hub")
     wait(lambda: lab.rows_or_none("ps"), "the hub to be back")
+
+
+def test_a_function_hears_no_broker_that_it_may_not_call(lab: Lab) -> None:
+    """Neither by the service's address, nor after `accepts` was withdrawn."""
+
+    def wait_for(deployment: str, reason: str) -> None:
+        wait(lambda: reason in str(lab.rows("ps", deployment)), reason)
+
+    # edgectl takes this short form of the address for a host name.
+    address = f"241.{int(IPv4Address(addresses.address('site', 'broker'))) & 0xFFFFFF}"
+    spy = LABELS.replace('"labels"', '"spy"').replace("//broker/", f"//{address}/")
+    lab.edgectl("deploy", lab.manifest("spy", spy), "--timeout", "10s", code=None)
+    wait_for("spy", "may not connect")
+    lab.edgectl("delete", "spy")
+    closed = SITE.replace('accepts = ["labels/print"]', "")
+    lab.edgectl("deploy", lab.manifest("site", closed), "--yes")
+    wait_for("labels", "may not call")
+    lab.edgectl("deploy", lab.manifest("site", SITE), "--yes")
 
 
 @pytest.fixture(scope="module")

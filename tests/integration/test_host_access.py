@@ -13,6 +13,7 @@ import subprocess
 import sys
 import tarfile
 import time
+from ipaddress import IPv4Address
 from pathlib import Path
 
 import msgspec
@@ -27,6 +28,7 @@ from edge.model import Volume
 from edge.remote import frames, greeting
 from edge.remote.greeting import FreshKey
 from edge.remote.line import Line
+from edge.services import addresses
 from node.desired.inbox import Intake
 from node.device.device import open_device
 from node.logs import messages
@@ -281,6 +283,94 @@ def test_what_is_signed_past_edgectl_is_refused_by_hub_and_device(
     )
     assert [each.reason for each in received.refused] == ["out-of-scope"]
     fleet.edgectl("delete", "peek")
+
+
+PRIVATE = """
+name = "private"
+
+[workload.web]
+image = "REGISTRY/web:1"
+serves = [80]
+ports = ["127.0.0.1:7070:80"]
+health = { http = "http://127.0.0.1:7070/", every = "1s" }
+
+[workload.front]
+image = "REGISTRY/web:1"
+ports = ["8080:80"]
+publish = "site"
+"""
+SERVICE = addresses.address("private", "web")
+PROBING = """
+name = "probing"
+
+[workload.loopback]
+image = "REGISTRY/web:1"
+sites = ["lab"]
+health = { http = "http://127.1:7070/", every = "1s", fail_after = 1 }
+
+[workload.service]
+image = "REGISTRY/web:1"
+sites = ["lab"]
+health = { tcp = "SERVICE:80", every = "1s", fail_after = 1 }
+
+[workload.own]
+image = "REGISTRY/web:1"
+sites = ["lab"]
+ports = ["7071:80"]
+health = { http = "http://localhost:7071/", every = "1s" }
+""".replace("SERVICE", str(int(IPv4Address(SERVICE))))
+"""Addresses in spellings that only the device's resolver understands."""
+
+
+@pytest.fixture(scope="module")
+def private(fleet):
+    """The owner's service, which is healthy by a probe of the device's loopback."""
+    fleet.edgectl("deploy", fleet.manifest("private", PRIVATE), "--yes")
+
+
+@pytest.mark.usefixtures("private")
+def test_port_forward_does_not_fall_back_to_the_devices_loopback(bob):
+    """A container without a network has no ports."""
+    bob.edgectl("deploy", bob.manifest("peek", f'{PEEK}network = "none"\n'), "--yes")
+    with (
+        reach.forwarded(bob, "peek", "0:7070") as url,
+        pytest.raises(OSError, match=r"(?i)closed|reset"),
+    ):
+        reach.fetch(url)
+    bob.edgectl("delete", "peek")
+
+
+@pytest.mark.usefixtures("private")
+@pytest.mark.parametrize(
+    ("key", "lines"),
+    [
+        ("health.tcp", 'health = { tcp = "localhost:7070" }'),
+        ("run.topic", f'run = {{ topic = "mqtt://{SERVICE}:80/#" }}'),
+        ("private/front", 'ports = ["8080:80"]\npublish = "site"'),
+    ],
+    ids=["probe", "topic", "site port"],
+)
+def test_edgectl_refuses_connections_beyond_the_scope(bob, key, lines):
+    """The error names what is in the way."""
+    assert key in bob.edgectl("plan", bob.manifest("peek", PEEK + lines), code=4).stderr
+
+
+@pytest.mark.usefixtures("private")
+def test_the_device_denies_probes_beyond_the_scope(fleet, bob):
+    """A probe of the workload's own published port still passes."""
+    manifest = bob.manifest("probing", PROBING)
+    bob.edgectl("deploy", manifest, "--yes", "--timeout", "10s", code=None)
+    seen = set()
+
+    def is_decided() -> bool:
+        for row in fleet.rows("ps", "probing"):
+            if row["healthy"] or "may not connect" in str(row):
+                seen.add((row["workload"], row["healthy"]))
+        return len(seen) >= 3
+
+    wait(is_decided, "all three probes")
+    assert seen == {("loopback", False), ("service", False), ("own", True)}
+    bob.edgectl("delete", "probing")
 
 
 def test_root_may_let_him_reach_the_device(fleet, bob):

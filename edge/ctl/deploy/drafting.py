@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 import msgspec
 
 from edge import documents, placement, trust
-from edge.ctl.deploy import calls, clashes, impact, rollout_limits
+from edge.ctl.deploy import calls, clashes, impact, rollout_limits, scope_checks
 from edge.ctl.deploy import plan as plans
 from edge.ctl.deploy.clashes import Clash
 from edge.ctl.deploy.impact import Ground
@@ -204,6 +204,7 @@ def _planned(
     )
     plan = plans.make(before, deployment, placed, where, ground.runs)
     found = calls.told(impact.told(plan, ground), ledger.deployments, deployment)
+    found = _with_site_clashes(opened, found, outlook, is_new=is_new)
     return Draft(
         deployment=deployment,
         before=before,
@@ -213,6 +214,24 @@ def _planned(
         voters=foreseen.documents,
         is_compose=content.is_compose,
     )
+
+
+def _with_site_clashes(
+    opened: Fleet, plan: Plan, outlook: Outlook, *, is_new: bool
+) -> Plan:
+    """Add a note for each contested site-wide port; raise if it is another scope's."""
+    site_of = {view.name: view.site for view in outlook.nodes}
+    nodes = {slot: held.node for slot, held in outlook.others.items()}
+    nodes.update(outlook.places)
+    sites = {
+        str(slot): site_of[node] for slot, node in nodes.items() if node in site_of
+    }
+    known = opened.ledger.deployments.values()
+    contested = tuple(clashes.site_clashes(known, outlook.deployment, sites))
+    if is_new:
+        scope_checks.check_site_ports(outlook.deployment, opened.me.scope, contested)
+    notes = (*plan.call_notes, *(each.problem for each in contested))
+    return msgspec.structs.replace(plan, call_notes=notes)
 
 
 def _says_more(opened: Fleet, before: Deployment | None, made: Deployment) -> bool:
@@ -244,6 +263,7 @@ def _refuse_overreach(opened: Fleet, made: Deployment) -> None:
     if refused is not None:
         problem = f"cannot sign {made.stream}: {refused.problem}"
         raise TrustError(refused.reason, problem)
+    scope_checks.check_network(made, scope)
 
 
 def _limits(scope: Scope) -> str:

@@ -121,7 +121,8 @@ class Images:
         refused = {each.image for each in found.values() if isinstance(each, NoEntry)}
         if special := refused | self._desk.special:
             registry_logins.learn(self._opened, sorted(special))
-        return registry_logins.known(self._opened) if refused else {}
+        scope = self._opened.scope_of(self._written.name)
+        return registry_logins.usable(self._opened, scope) if refused else {}
 
     def _signed(self) -> tuple[Image, ...]:
         """Return the images that the newest version of the deployment has."""
