@@ -9,6 +9,7 @@ sealed.
 from collections.abc import Callable, Iterable, Mapping, Sequence
 
 import msgspec
+from msgspec.structs import replace
 
 from edge import documents, placement, trust
 from edge.ctl.deploy import calls, clashes, impact, rollout_limits, scope_checks
@@ -204,11 +205,10 @@ def _planned(
     )
     plan = plans.make(before, deployment, placed, where, ground.runs)
     found = calls.told(impact.told(plan, ground), ledger.deployments, deployment)
-    found = _with_site_clashes(opened, found, outlook, is_new=is_new)
     return Draft(
         deployment=deployment,
         before=before,
-        plan=msgspec.structs.replace(found, **said),
+        plan=_with_site_clashes(opened, replace(found, **said), outlook, is_new=is_new),
         handout=made,
         ground=ground,
         voters=foreseen.documents,
@@ -231,7 +231,7 @@ def _with_site_clashes(
     if is_new:
         scope_checks.check_site_ports(outlook.deployment, opened.me.scope, contested)
     notes = (*plan.call_notes, *(each.problem for each in contested))
-    return msgspec.structs.replace(plan, call_notes=notes)
+    return replace(plan, call_notes=notes)
 
 
 def _says_more(opened: Fleet, before: Deployment | None, made: Deployment) -> bool:
