@@ -360,16 +360,17 @@ def test_the_device_denies_probes_beyond_the_scope(fleet, bob):
     """A probe of the workload's own published port still passes."""
     manifest = bob.manifest("probing", PROBING)
     bob.edgectl("deploy", manifest, "--yes", "--timeout", "10s", code=None)
-    seen = set()
 
-    def is_decided() -> bool:
-        for row in fleet.rows("ps", "probing"):
-            if row["healthy"] or "may not connect" in str(row):
-                seen.add((row["workload"], row["healthy"]))
-        return len(seen) >= 3
+    def denied() -> set[str]:
+        lines = fleet.edgectl("ps", "probing").stdout.splitlines()
+        return {line.split()[0] for line in lines if "may not connect" in line}
 
-    wait(is_decided, "all three probes")
-    assert seen == {("loopback", False), ("service", False), ("own", True)}
+    def healthy() -> list[str]:
+        rows = fleet.rows("ps", "probing")
+        return [row["workload"] for row in rows if row["healthy"]]
+
+    wait(lambda: denied() == {"probing/loopback.1", "probing/service.1"}, "two denials")
+    wait(lambda: healthy() == ["own"], "only the permitted probe to pass")
     bob.edgectl("delete", "probing")
 
 
