@@ -9,6 +9,7 @@ sealed.
 from collections.abc import Callable, Iterable, Mapping, Sequence
 
 import msgspec
+from msgspec.structs import replace
 
 from edge import documents, placement, trust
 from edge.ctl.deploy import (
@@ -18,6 +19,7 @@ from edge.ctl.deploy import (
     images,
     impact,
     rollout_limits,
+    scope_checks,
 )
 from edge.ctl.deploy import plan as plans
 from edge.ctl.deploy.clashes import Clash
@@ -197,7 +199,6 @@ def _planned(
         ids={NodeName(row.name): row.id for row in rows.nodes},
     )
     foreseen = ballot.foresee(opened, outlook, rows.voters)
-    said = {"voters": foreseen.voters, "prospects": foreseen.prospects}
     older = old_versions.running(opened, before, rows.replicas) if is_new else ()
     ground = Ground(
         before=before,
@@ -213,10 +214,12 @@ def _planned(
     plan = plans.make(before, deployment, placed, where, ground.runs)
     found = calls.told(impact.told(plan, ground), ledger.deployments, deployment)
     found = data_warnings.added_to(found, ground, content.default_failover)
+    found = replace(found, voters=foreseen.voters, prospects=foreseen.prospects)
+    found = replace(found, secrets=_secret_notes(made))
     return Draft(
         deployment=deployment,
         before=before,
-        plan=msgspec.structs.replace(found, secrets=_secret_notes(made), **said),
+        plan=_with_site_clashes(opened, found, outlook, is_new=is_new),
         handout=made,
         ground=ground,
         voters=foreseen.documents,
@@ -233,6 +236,24 @@ def _image_volumes(
 ) -> images.VolumePaths:
     workloads = deployment.workloads if deployment else ()
     return images.volumes_by_workload(opened, workloads, content.declared_volumes)
+
+
+def _with_site_clashes(
+    opened: Fleet, plan: Plan, outlook: Outlook, *, is_new: bool
+) -> Plan:
+    """Add a note for each contested site-wide port; raise if it is another scope's."""
+    site_of = {view.name: view.site for view in outlook.nodes}
+    nodes = {slot: held.node for slot, held in outlook.others.items()}
+    nodes.update(outlook.places)
+    sites = {
+        str(slot): site_of[node] for slot, node in nodes.items() if node in site_of
+    }
+    known = opened.ledger.deployments.values()
+    contested = tuple(clashes.site_clashes(known, outlook.deployment, sites))
+    if is_new:
+        scope_checks.check_site_ports(outlook.deployment, opened.me.scope, contested)
+    notes = (*plan.call_notes, *(each.problem for each in contested))
+    return replace(plan, call_notes=notes)
 
 
 def _says_more(opened: Fleet, before: Deployment | None, made: Deployment) -> bool:
@@ -264,6 +285,7 @@ def _refuse_overreach(opened: Fleet, made: Deployment) -> None:
     if refused is not None:
         problem = f"cannot sign {made.stream}: {refused.problem}"
         raise TrustError(refused.reason, problem)
+    scope_checks.check_network(made, scope)
 
 
 def _limits(scope: Scope) -> str:
