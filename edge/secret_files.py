@@ -1,0 +1,50 @@
+"""Rules for secret files that manifests, `edgectl` and devices share."""
+
+from edge.model import Workload
+
+FEATURE = "secret-files"
+"""Reported by devices that mount secret files one by one, honour `READABLE_PREFIX`, and
+set secret variables in images without a shell."""
+READABLE_PREFIX = "readable-"
+"""A secret with such a name is mounted like a ``files`` entry: every user in the
+container can read it. It is part of the name so that no new field is needed, which
+older devices would refuse."""
+_SYSTEM_FOLDERS = """
+/bin /boot /dev /etc /home /lib /lib64 /media /mnt /opt /proc /root /run /sbin /srv
+/sys /tmp /usr /usr/bin /usr/lib /usr/local /usr/sbin /var /var/lib
+"""
+SYSTEM_FOLDERS = frozenset(_SYSTEM_FOLDERS.split())
+"""Folders that a container cannot run without, so no mount may hide them."""
+
+
+def readable_paths(workload: Workload) -> frozenset[str]:
+    """Return the secret files that every user in the container may read."""
+    return frozenset(
+        path
+        for name, path in workload.secrets.items()
+        if name.startswith(READABLE_PREFIX) and path.startswith("/")
+    )
+
+
+def needs_feature(workload: Workload) -> tuple[str, ...]:
+    """Return the secret files that cannot work if their whole folder is mounted.
+
+    Devices without `FEATURE` always mount the folder, and so do virtual machines.
+    """
+    if workload.disk:
+        return ()
+    mounts = [each.target for each in workload.volumes]
+    mounts += (each.target for each in workload.tmpfs)
+    mounts += workload.files
+    readable = readable_paths(workload)
+    paths = (each for each in workload.secrets.values() if each.startswith("/"))
+    return tuple(
+        sorted(path for path in paths if path in readable or _hides(path, mounts))
+    )
+
+
+def _hides(path: str, mounts: list[str]) -> bool:
+    """Return whether the folder of ``path`` is a system folder or holds a mount."""
+    folder = path.rpartition("/")[0]
+    is_shared = any(f"{each}/".startswith(f"{folder}/") for each in mounts)
+    return is_shared or not folder or folder in SYSTEM_FOLDERS

@@ -1,0 +1,32 @@
+"""Which secret files need a device that can mount them one by one."""
+
+import pytest
+
+from edge import secret_files
+from edge.model import Volume
+from tests.support import builders
+
+
+@pytest.mark.parametrize(
+    ("name", "path", "is_needed"),
+    [
+        ("token", "/run/secrets/token", False),
+        ("token", "$TOKEN", False),
+        ("readable-token", "$TOKEN", False),
+        ("readable-token", "/run/secrets/token", True),
+        ("token", "/token", True),
+        ("token", "/etc/token", True),
+        ("token", "/tls/key.pem", True),
+        ("token", "/data/token", True),
+        ("token", "/dat/token", False),
+    ],
+)
+def test_what_an_older_device_would_break_is_recognised(name, path, is_needed):
+    """It mounts the whole folder, for the container's user only."""
+    workload = builders.workload(
+        "web",
+        secrets={name: path},
+        files={"/tls/cert.pem": "x"},
+        volumes=(Volume(source="data", target="/data"),),
+    )
+    assert secret_files.needs_feature(workload) == ((path,) if is_needed else ())
