@@ -19,7 +19,7 @@ from typing import Any, assert_never, cast
 
 import msgspec
 
-from edge.errors import ConfigError, EdgeError, RuntimeFailure
+from edge.errors import EdgeError, RuntimeFailure
 from edge.model import Image, PlatformImage, Port, Protocol, Tmpfs
 from edge.trust import host
 from node.containers import (
@@ -53,6 +53,7 @@ from node.containers.podman_api import NOT_FOUND, Call, PodmanApi, Reply
 from node.containers.private import Private
 from node.containers.replica import Container, Replica, Sighting
 from node.containers.runtime import Detour
+from node.containers.secret_setup import SecretSetup
 from node.containers.store import image_store
 from node.containers.store.image_store import ImageStore
 from node.containers.user_ids import UserIds
@@ -106,6 +107,7 @@ class PodmanRuntime:
         self._images = ImageStore(self._api)
         self.logs = LogFolders(host.logs)
         self._files = ConfigFiles(host.files)
+        self._secrets = SecretSetup(self._api, host)
         self._running_commands: dict[str, str] = {}
         self._woken_at = float("-inf")
 
@@ -172,8 +174,8 @@ class PodmanRuntime:
         known = devfs.given(replica.workload)
         joint = self.cables.joint(replica, container_spec.name(replica))
         spec = container_spec.render(replica, self._host, places, known, joint)
-        if secret_mounts.variables(replica.workload.secrets.values()):
-            return await podman_api.call(self._create_with_variables, spec, replica)
+        if replica.workload.secrets:
+            spec = await podman_api.call(self._adapt_to_secrets, spec, replica)
         return await podman_api.call(self._create, spec, replica.workload.tmpfs)
 
     async def reload(self, action: Reload) -> None:
@@ -223,6 +225,11 @@ class PodmanRuntime:
     async def owner(self, container: str) -> UserIds:
         """Return the user and group of a container's process, running or not."""
         return await podman_api.call(self._owner, container)
+
+    async def mount_points(self, container: str) -> frozenset[str]:
+        """Return the paths in a container at which something is mounted."""
+        answer = await self._call(Call("GET", f"/containers/{container}/json"))
+        return frozenset(e["Destination"] for e in answer.json().get("Mounts") or ())
 
     async def address(self, container: str) -> str:
         """Return a running container's IP address, "" if it has none."""
@@ -379,6 +386,7 @@ class PodmanRuntime:
             if address
             else tuple(_ports(entry.ports or ())),
             address=address,
+            has_device_shell=secret_mounts.SHELL_LABEL in labels,
             host_name=labels.get(cable.NAME_LABEL, ""),
             files=self._files.digest((entry.names or ("",))[0]),
         )
@@ -407,26 +415,15 @@ class PodmanRuntime:
             self._api.call(Call("PUT", path, query, container_spec.folder(each)))
         return tuple(str(each) for each in answer.json().get("Warnings") or ())
 
-    def _create_with_variables(
-        self, spec: Mapping[str, Any], replica: Replica
-    ) -> tuple[str, ...]:
-        """Create a container whose program is started by the shell of its image."""
-        image, asked = self._images.program(spec["image"]), replica.workload
-        words = [*asked.entrypoint, *asked.command]
-        if not asked.entrypoint:  # with one of its own, the image's command is none
-            words = [*image[0], *(asked.command or image[1])]
-        entry = secret_mounts.entered(asked.secrets.values(), words)
-        warned = self._create({**spec, "entrypoint": entry, "command": []}, asked.tmpfs)
-        path, query = f"/containers/{spec['name']}", {"path": secret_mounts.SHELL}
-        found = self._api.call(
-            Call("HEAD", f"{path}/archive", query), missing_is_fine=True
-        )
-        if found.status != NOT_FOUND and words:
-            return warned
-        self._api.call(Call("DELETE", path, {"force": "true"}), missing_is_fine=True)
-        lacks = f"no {secret_mounts.SHELL}" if words else "no command"
-        problem = f"cannot give it secrets in variables: its image has {lacks}"
-        raise ConfigError(f'{problem}; write a file, as "/run/secrets/password"')
+    def _adapt_to_secrets(
+        self, spec: dict[str, Any], replica: Replica
+    ) -> dict[str, Any]:
+        try:
+            return self._secrets.adapt(spec, replica)
+        except RuntimeFailure:
+            # Its image may be gone: the next look asks instead of remembering.
+            self._images.doubt(image_store.with_prefix(spec["image"]))
+            raise
 
     def _was_half_made(self, name: str) -> bool:
         """Remove what a power cut in the middle of a creation left under a name.

@@ -77,7 +77,11 @@ class Prober:
         self, container: Container, workload: Workload, health: Health
     ) -> str:
         # It may need a password, as its program does.
-        words = secret_mounts.entered(workload.secrets.values(), health.command)
+        words = secret_mounts.entered(
+            workload.secrets.values(),
+            health.command,
+            has_device_shell=container.has_device_shell,
+        )
         code = await self._runtime.execute(container.id, words, within=health.timeout)
         return "" if code == 0 else f"{health.command[0]} ended with exit code {code}"
 

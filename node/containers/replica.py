@@ -112,6 +112,8 @@ class Container(Struct, frozen=True, kw_only=True):
     """Its own, by a cable of ours; "" where Podman gave it its network."""
     host_name: str = ""
     """What it calls itself, where its names are written by us."""
+    has_device_shell: bool = False
+    """Whether the device's shell is mounted in it, to set secret variables."""
     files: str = ""
     """What tells its manifest's files from others (`config_mounts.digest`)."""
     attempt: Attempt | None = None

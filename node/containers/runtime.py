@@ -59,6 +59,9 @@ class Runtime(Protocol):
         Raises `ConfigError` when its user is in no /etc/passwd.
         """
 
+    async def mount_points(self, container: str) -> frozenset[str]:
+        """Return the paths in a container at which something is mounted."""
+
     async def address(self, container: str) -> str:
         """Return the IP address a running container is reached at, "" for none."""
 

@@ -1,31 +1,44 @@
 """Where secrets appear in a container, and which folder of the vault each comes from.
 
-A bind mount of a *file* keeps the old content after a rename, one of its *folder*
-follows; so what is mounted is always a folder. Secrets under one folder share its
-mount, and folders inside a mounted one belong to it. Paths here are words between
-slashes, for a Linux container on a Linux device.
+A bind mount of a *folder* follows a rename, so a new value appears atomically; but it
+hides what was in that folder. A folder is therefore mounted only where it hides
+nothing, and otherwise each file is mounted alone and rewritten in place. The vault has
+the same layout in both cases: secrets under one folder share its place, including those
+in nested folders. Paths here are strings, for a Linux container on a Linux device.
 
 ``$NAME`` in place of a path is a variable. Podman would write its value to flash, in
-two places; so it is a file as well, and a few words of a shell, which run before the
-program, make a variable of it.
+two places; so it is a file as well, and a short shell script exports it before it runs
+the program. The shell is the image's, or the device's (`node.containers.device_shell`).
 """
 
-from collections.abc import Iterable
+import re
+from collections.abc import Collection, Iterable
 
+from edge import secret_files
 from edge.errors import ConfigError
+from edge.model import Workload
 
 VARIABLE = "$"
 VARIABLES = "/run/tutti-secrets"
 SHELL = "/bin/sh"
+DEVICE_SHELL = "/run/tutti-shell"
+"""Where a container has the copy of the device's shell."""
+SHELL_NAME, LOADER_NAME = "sh", "ld.so"
+SHELL_LABEL = "tutti.shell"
+"""Marks a container that has `DEVICE_SHELL`."""
+ROOT = "/"
+_READ = 'while IFS= read -r l || [ -n "$l" ]; do printf "%s\\n" "$l"; done'
+"""cat(1) made of shell builtins: the image may have no other program."""
+_IDENTIFIER = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
 
 
 def folders(targets: Iterable[str]) -> tuple[str, ...]:
-    """Return the folders to mount for secrets that appear at ``targets``.
+    """Return the outermost folders of secrets that appear at ``targets``.
 
-    Raises `ConfigError` for a target that is relative, not in its shortest spelling,
-    or directly in ``/``.
+    ``/`` stands for the files directly in it. Raises `ConfigError` for a target that is
+    relative or not normalized.
     """
-    parents = {_folder(_file(target)) for target in targets}
+    parents = {_folder(container_path(target)) for target in targets}
     return tuple(sorted(each for each in parents if not _is_inside(each, parents)))
 
 
@@ -36,7 +49,7 @@ def place(root: str, container: str, folder: str) -> str:
     in the folder is doubled, so that no two folders share a place.
     """
     flat = folder.strip("/").replace("_", "__").replace("/", "_")
-    return f"{root}/{container}/{flat}"
+    return f"{root}/{container}/{flat or '_root'}"
 
 
 def file_places(root: str, container: str, targets: Iterable[str]) -> dict[str, str]:
@@ -44,8 +57,46 @@ def file_places(root: str, container: str, targets: Iterable[str]) -> dict[str, 
     targets = tuple(targets)
     mounted = folders(targets)
     return {
-        each: _file_place(root, container, _file(each), mounted) for each in targets
+        each: _file_place(root, container, container_path(each), mounted)
+        for each in targets
     }
+
+
+def files_in(
+    root: str, container: str, targets: Collection[str], folder: str
+) -> list[tuple[str, str]]:
+    """Return container path and device path of each secret in one of `folders`."""
+    prefix = place(root, container, folder) + "/"
+    places = file_places(root, container, targets).items()
+    return sorted(
+        (container_path(each), path) for each, path in places if path.startswith(prefix)
+    )
+
+
+def image_folders(workload: Workload) -> tuple[str, ...]:
+    """Return the secrets' folders for which it matters whether the image has them."""
+    mounted = folders(workload.secrets.values())
+    return tuple(each for each in mounted if not _is_runtime_folder(each))
+
+
+def unmountable(
+    workload: Workload, in_image: Collection[str], mounts: Iterable[str]
+) -> frozenset[str]:
+    """Return the secrets' folders that must not be mounted as a whole.
+
+    ``in_image`` are the folders that the image has, ``mounts`` the destinations of the
+    container's other mounts.
+    """
+    volumes = {each.target for each in workload.volumes}
+    inside = {*mounts, *secret_files.needs_feature(workload)}
+    return frozenset(
+        folder
+        for folder in folders(workload.secrets.values())
+        if folder == ROOT
+        or folder in in_image
+        or any(f"{each}/".startswith(f"{folder}/") for each in inside)
+        or (_is_inside(folder, volumes) and not _is_runtime_folder(folder))
+    )
 
 
 def variables(targets: Iterable[str]) -> tuple[str, ...]:
@@ -54,16 +105,38 @@ def variables(targets: Iterable[str]) -> tuple[str, ...]:
     return tuple(sorted(each.removeprefix(VARIABLE) for each in found))
 
 
-def entered(targets: Iterable[str], command: Iterable[str]) -> list[str]:
+def needs_device_shell(environment: Collection[str], *, has_shell: bool) -> bool:
+    """Return whether the device's shell should set a container's secret variables.
+
+    ``environment`` are the names of its other variables. The image's shell may be dash,
+    which drops those that are not identifiers. A preloaded library is built for the
+    image, and may not load into the device's shell.
+    """
+    is_lossy = not all(map(_IDENTIFIER.fullmatch, environment))
+    return not has_shell or (is_lossy and "LD_PRELOAD" not in environment)
+
+
+def entered(
+    targets: Iterable[str], command: Iterable[str], *, has_device_shell: bool = False
+) -> list[str]:
     """Return a command that runs with the variables among ``targets``."""
     names = variables(targets)
     if not names:
         return list(command)
-    steps = (f"{name}=$(cat {VARIABLES}/{name}) && export {name}" for name in names)
-    return [SHELL, "-c", f'{" && ".join(steps)} && exec "$@"', "sh", *command]
+    shell = [SHELL]
+    if has_device_shell:
+        loader = [f"{DEVICE_SHELL}/{LOADER_NAME}", "--library-path", DEVICE_SHELL]
+        shell = [*loader, f"{DEVICE_SHELL}/{SHELL_NAME}"]
+    steps = (f"{e}=$({_READ} <{VARIABLES}/{e}) && export {e}" for e in names)
+    return [*shell, "-c", f'{" && ".join(steps)} && exec "$@"', "sh", *command]
 
 
-def _file(target: str) -> str:
+def _is_runtime_folder(folder: str) -> bool:
+    """Return whether a folder is where secrets usually go, and images keep nothing."""
+    return folder in {VARIABLES, "/run/secrets", "/var/run/secrets"}
+
+
+def container_path(target: str) -> str:
     """Return where the file of a secret appears in its container."""
     if target.startswith(VARIABLE):
         return f"{VARIABLES}/{target.removeprefix(VARIABLE)}"
@@ -73,7 +146,7 @@ def _file(target: str) -> str:
 def _file_place(
     root: str, container: str, target: str, mounted: tuple[str, ...]
 ) -> str:
-    above = next(each for each in mounted if target.startswith(f"{each}/"))
+    above = next((each for each in mounted if target.startswith(f"{each}/")), "")
     return place(root, container, above) + target.removeprefix(above)
 
 
@@ -81,10 +154,10 @@ def _folder(target: str) -> str:
     folder, _, file = target.rpartition("/")
     words = folder.split("/")[1:]
     is_plain = all(word not in {"", ".", ".."} for word in (*words, file))
-    if not (target.startswith("/") and words and is_plain):
+    if not (target.startswith("/") and is_plain):
         problem = f"cannot place a secret at {target!r}: name a file in a folder, "
         raise ConfigError(problem + "such as /run/secrets/token")
-    return folder
+    return folder or ROOT
 
 
 def _is_inside(folder: str, others: set[str]) -> bool:

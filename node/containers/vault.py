@@ -1,37 +1,53 @@
 """Opened secrets, as files in memory that containers see read-only.
 
-``<root>/<container>/<folder>`` is mounted into the container; a file in it is 0400 and
-belongs to the user the container runs as. New values are written beside the old ones
-and renamed over them, so a running container sees either, never half. Nothing here
-reaches a disk: the root has to be a tmpfs, and where swap is on one that is never
-swapped. A reboot empties it; the next plan provides again.
+``<root>/<container>/<folder>`` is mounted into the container, whole or file by file. A
+file is 0400 and belongs to the user the container runs as, unless it is meant for all
+its users. In a mounted folder a new value is renamed over the old one, so a running
+container sees either, never half; a file that is mounted alone is rewritten in place.
+Nothing here reaches a disk: the root has to be a tmpfs, and where swap is on one that
+is never swapped. A reboot empties it; the next plan provides again.
 
 Refuses to open on anything but memory. Never logs, shows or returns a value.
 """
 
 import os
 import shutil
+import stat
 import subprocess
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from pathlib import Path
+from typing import NamedTuple
 
 from edge.errors import ConfigError, RuntimeFailure
 from edge.model import MIB
 from node.containers import mounts, secret_mounts
-from node.containers.user_ids import UserIds
+from node.containers.user_ids import ROOT, UserIds
 
 CAPACITY = 8 * MIB
 """Bytes all secrets of a device may take; one is 96 KiB at most."""
 FOLDER_MODE = 0o711  # passable for the users of containers, readable by root only
 MOUNTED_MODE = 0o755  # a container may list its own secrets' names
 FILE_MODE = 0o400
+READABLE_MODE = 0o644  # as the files of a manifest have it
+PRIVATE_MODE = 0o700  # keeps the device's other users away from readable files
+REWRITE_MODE = 0o640  # root writes while the container's group reads
 # No mounted folder is called so: `secret_mounts.place` puts a word before a single "_".
 DIGEST_FILE = "_digest"
 NEW = ".new"
 OPTIONS = f"size={CAPACITY},mode=711,nosuid,nodev,noexec"
 MOUNT_TIMEOUT = 10.0  # seconds; mount(8) of a tmpfs takes milliseconds
 MEMORY = frozenset({"tmpfs", "ramfs"})
+
+
+class Access(NamedTuple):
+    """How a container gets at its secrets; paths are those in the container."""
+
+    owner: UserIds
+    readable: frozenset[str] = frozenset()
+    """Files that every user in the container may read."""
+    mounted: frozenset[str] = frozenset()
+    """Destinations of its mounts: a file among them is mounted alone."""
 
 
 class Vault:
@@ -82,9 +98,9 @@ class Vault:
             raise self._failure("prepare", error) from error
 
     def fill(
-        self, container: str, files: Mapping[str, bytes], owner: UserIds, digest: str
+        self, container: str, files: Mapping[str, bytes], access: Access, digest: str
     ) -> None:
-        """Make exactly ``files`` (path in the container → bytes) readable to ``owner``.
+        """Give a container exactly ``files`` (path in the container → bytes).
 
         Raises `ConfigError` where the root is no longer memory, `RuntimeFailure` when
         it is full.
@@ -92,16 +108,23 @@ class Vault:
         self._check()
         self.prepare(container, files)
         places = secret_mounts.file_places(str(self.root), container, files)
-        wanted = {Path(places[target]): content for target, content in files.items()}
         try:
-            self._check_size(container, sum(map(len, wanted.values())))
+            self._check_size(container, sum(map(len, files.values())))
             # The old digest must not outlive the first new byte.
             self._digest(container).unlink(missing_ok=True)
-            for path, content in wanted.items():
+            if access.readable:
+                (self.root / container).chmod(PRIVATE_MODE)
+            for target, content in files.items():
+                path = Path(places[target])
                 self._make(path.parent)
-                _write(path, content, owner)
-            self._drop_others(container, set(wanted))
-            _write(self._digest(container), digest.encode(), UserIds())
+                is_alone = secret_mounts.container_path(target) in access.mounted
+                write = _rewrite if is_alone and path.exists() else _write
+                if target in access.readable:
+                    write(path, content, ROOT, READABLE_MODE)
+                else:
+                    write(path, content, access.owner, FILE_MODE)
+            self._drop_others(container, set(map(Path, places.values())))
+            _write(self._digest(container), digest.encode(), ROOT, FILE_MODE)
         except OSError as error:
             raise self._failure("provide", error) from error
 
@@ -168,6 +191,17 @@ class Vault:
         return RuntimeFailure(problem)
 
 
+def reserve(path: Path) -> None:
+    """Create an empty file in a prepared folder: Podman mounts only what exists."""
+    try:
+        path.parent.mkdir(parents=True, exist_ok=True)
+        if not path.exists():
+            path.touch(FILE_MODE)
+    except OSError as error:
+        problem = f"cannot prepare the secret file {path}: {error.strerror}"
+        raise RuntimeFailure(problem) from error
+
+
 def _digest_in(folder: Path) -> str:
     try:
         return (folder / DIGEST_FILE).read_text(encoding="ascii")
@@ -175,7 +209,7 @@ def _digest_in(folder: Path) -> str:
         return ""
 
 
-def _write(path: Path, content: bytes, owner: UserIds) -> None:
+def _write(path: Path, content: bytes, owner: UserIds, mode: int) -> None:
     """Replace ``path``; its content appears under its name whole, and owned."""
     new = path.with_name(f".{path.name}{NEW}")
     new.unlink(missing_ok=True)  # of a run that was killed here
@@ -184,8 +218,30 @@ def _write(path: Path, content: bytes, owner: UserIds) -> None:
     with os.fdopen(descriptor, "wb") as file:
         file.write(content)
         file.flush()
+        os.fchmod(file.fileno(), mode)
         os.fchown(file.fileno(), owner.uid, owner.gid)
     new.replace(path)
+
+
+def _rewrite(path: Path, content: bytes, owner: UserIds, mode: int) -> None:
+    """Write into the same inode: a bind mount of a file does not follow a rename.
+
+    Under its unit the daemon has CAP_CHOWN but not CAP_DAC_OVERRIDE, so it has to own
+    the file while it opens it.
+    """
+    status = path.stat()
+    before = (status.st_uid, status.st_gid, stat.S_IMODE(status.st_mode))
+    if before == (*owner, mode) and path.read_bytes() == content:
+        return  # it was another secret that changed
+    os.chown(path, ROOT.uid, owner.gid)
+    path.chmod(mode | REWRITE_MODE)
+    with path.open("r+b") as file:
+        os.fchmod(file.fileno(), mode)
+        os.fchown(file.fileno(), owner.uid, owner.gid)
+        # Allocate first: a full tmpfs must not leave half of the new value.
+        os.posix_fallocate(file.fileno(), 0, len(content) or 1)
+        file.write(content)
+        file.truncate()
 
 
 def _has_swap() -> bool:

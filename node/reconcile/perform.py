@@ -6,10 +6,11 @@ vault only.
 
 from collections.abc import Callable, Mapping
 
+from edge import secret_files
 from node.containers.actions import Action, Create, Provide, Wipe
 from node.containers.replica import Replica
 from node.containers.runtime import Runtime
-from node.containers.vault import Vault
+from node.containers.vault import Access, Vault
 
 Open = Callable[[Replica], Mapping[str, bytes]]
 """Returns the plain values of a replica's secrets, by short name."""
@@ -27,9 +28,13 @@ async def perform(
         case Provide():
             secrets = action.replica.workload.secrets
             values = opened(action.replica)
-            owner = await runtime.owner(action.container)
+            access = Access(
+                owner=await runtime.owner(action.container),
+                readable=secret_files.readable_paths(action.replica.workload),
+                mounted=await runtime.mount_points(action.container),
+            )
             files = {target: values[name] for name, target in secrets.items()}
-            vault.fill(action.container, files, owner, action.replica.secrets)
+            vault.fill(action.container, files, access, action.replica.secrets)
         case Wipe():
             vault.wipe(action.container)
         case Create():

@@ -1,17 +1,25 @@
 """Secrets inside real containers: who reads them, and where they are not."""
 
+import re
 from pathlib import Path
 
 import msgspec
 import pytest
 
-from edge.errors import ConfigError, RuntimeFailure
-from edge.model import Health, Image, Workload
+from edge.errors import RuntimeFailure
+from edge.model import Health, Image, Security, Volume, Workload
 from node.containers import container_spec
 from node.containers.probes import Prober
-from node.containers.replica import Replica
+from node.containers.replica import Container, Replica
 from tests.support.podman_box import PodmanBox, run
-from tests.support.podman_device import SLEEP, VALUES, signed, words, workload_pid
+from tests.support.podman_device import (
+    SLEEP,
+    VALUES,
+    Device,
+    signed,
+    words,
+    workload_pid,
+)
 from tests.support.replicas import a_replica
 
 
@@ -97,21 +105,143 @@ async def test_another_value_of_a_variable_makes_another_container(device, web):
     assert after.id != before.id
 
 
-async def test_an_image_without_a_shell_cannot_have_variables(device, box):
-    """It is told before anything is started, and nothing is left of it."""
+@pytest.fixture(scope="module")
+def shell_less(box) -> Image:
+    """An image with one program and nothing else."""
     archive = box.folder / "shell-less.tar"
     run("tar", "-C", "/bin", "-cf", str(archive), "busybox")
-    made = box.podman("import", "-q", str(archive), "localhost/shell-less:1").strip()
+    return signed(box.podman("import", "-q", str(archive), "localhost/bare:1").strip())
+
+
+def environment(container: Container) -> list[bytes]:
+    """Return the variables of a container's program."""
+    program = Path(f"/proc/{workload_pid(container)}")
+    return (program / "environ").read_bytes().split(b"\0")
+
+
+def assert_hidden(device: Device, container: Container, value: bytes) -> None:
+    """Fail if a value is in Podman's output, on its disk, or in a command line."""
+    assert value not in device.box.podman("inspect", container.id).encode()
+    for pid in (container.pid, workload_pid(container), device.conmon(container)):
+        assert value not in Path(f"/proc/{pid}/cmdline").read_bytes()
+    folders = map(str, (*stored(device.box), device.host.files))
+    assert run("grep", "-rlsF", value.decode(), *folders, ok=(1, 2)) == ""
+
+
+async def power_cut(device: Device, container: Container) -> None:
+    """End the container and empty the vault; Podman keeps what is on its disk."""
+    await device.runtime.stop(container.id, is_immediate=True)
+    device.vault.wipe(container.name)
+    device.history = {}
+
+
+async def test_variables_work_in_an_image_without_a_shell(device, shell_less):
+    """For the program and its health check, as any user, also after a power cut."""
+    value = VALUES["token"] + b" $HOME `x` \\n \xff\n  second line"
+    values = {"token": value + b"\n"}
     workload = Workload(
         name="web",
-        image=signed(made),
+        image=shell_less,
+        user="1234:2345",
+        security=Security(read_only=True),
         secrets={"token": "$TOKEN"},
         command=("/busybox", "sleep", "1h"),
     )
-    device.vault.prepare("tutti-web_web.1_r1", workload.secrets.values())
-    with pytest.raises(ConfigError, match=r"its image has no /bin/sh; write a file"):
-        await device.runtime.create(a_replica(workload=workload, secrets="p"))
-    assert device.box.podman("ps", "-aq") == ""
+    wanted = a_replica(workload=workload, secrets="p")
+    await device.settle(wanted, values=values)
+    before = await device.one(wanted)
+    await power_cut(device, before)
+    await device.settle(wanted, values=values)
+    container = await device.one(wanted)
+    assert container.id == before.id
+    assert b"TOKEN=" + value in environment(container)
+    health = Health(command=("/busybox", "sh", "-c", 'test -n "$TOKEN"'), timeout=30)
+    asked = msgspec.structs.replace(workload, health=health)
+    assert await Prober(device.runtime).probe(container, asked) == ""
+    assert_hidden(device, container, VALUES["token"])
+    assert len(device.box.podman("ps", "-aq").split()) == 1
+
+
+async def test_variables_with_dots_survive_beside_secret_ones(device, box):
+    """Debian's /bin/sh drops them, and Elasticsearch is configured by them."""
+    archive = box.folder / "dash.tar"
+    libraries = re.findall(r"/\S+", run("ldd", "/bin/dash"))
+    rename = ("--transform", "s,bin/dash,bin/sh,;s,bin/busybox,bin/cat,")
+    run("tar", "-chf", str(archive), *rename, "/bin/dash", "/bin/busybox", *libraries)
+    run("tar", "-rhf", str(archive), "/bin/busybox")
+    workload = Workload(
+        name="web",
+        image=signed(box.podman("import", "-q", str(archive), "localhost/d:1").strip()),
+        env={"discovery.type": "single-node"},
+        secrets={"token": "$TOKEN"},
+        command=("/bin/busybox", "sleep", "1h"),
+    )
+    container = await device.running(a_replica(workload=workload, secrets="p"))
+    expected = {b"discovery.type=single-node", b"TOKEN=" + VALUES["token"]}
+    assert expected <= set(environment(container))
+
+
+async def test_a_secret_file_does_not_hide_its_folder(device, web):
+    """It is rotated without a restart, and comes back after a power cut."""
+    secrets = {"token": "/www/.env"}
+
+    def read(container: Container) -> str:
+        paths = ("/www/index.html", "/www/.env")
+        return device.box.podman("exec", container.id, "cat", *paths)
+
+    def wanted(version: str) -> Replica:
+        replica = with_secrets(web, secrets, version)
+        workload = msgspec.structs.replace(replica.workload, user="web")
+        return msgspec.structs.replace(replica, workload=workload)
+
+    before = await device.running(wanted("p"))
+    assert read(before) == "hello" + VALUES["token"].decode()
+    assert_hidden(device, before, VALUES["token"])
+    await power_cut(device, before)
+    restarted = await device.running(wanted("p"))
+    assert read(restarted) == "hello" + VALUES["token"].decode()
+    await device.settle(wanted("q"), values={"token": b"new"})
+    after = await device.one(wanted("q"))
+    assert (read(after), after.id, after.life) == (
+        "hellonew",
+        before.id,
+        restarted.life,
+    )
+
+
+async def test_readable_secrets_are_read_like_plain_files(device, web):
+    """By a user that the image changes to; other secrets stay with its first user."""
+    secrets = {
+        "readable-key": "/tls/key.pem",
+        "readable-env": "/.env",
+        "readable-data": "/data/key",
+        "token": "/etc/token",
+    }
+    workload = Workload(
+        name="web",
+        image=web,
+        command=SLEEP,
+        secrets=secrets,
+        files={"/tls/cert.pem": "cert "},
+        volumes=(Volume(source="data", target="/data"),),
+    )
+    wanted = a_replica(workload=workload, secrets="p")
+    await device.settle(wanted, values={name: f"{name} ".encode() for name in secrets})
+    as_user = ("exec", "--user=web", (await device.one(wanted)).id, "cat")
+    read = device.box.podman(*as_user, "/tls/cert.pem", *list(secrets.values())[:3])
+    assert read.split() == ["cert", "readable-key", "readable-env", "readable-data"]
+    with pytest.raises(AssertionError, match="Permission denied"):
+        device.box.podman(*as_user, "/etc/token")
+
+
+async def test_a_folder_that_hides_nothing_is_rotated_atomically(device, web):
+    """A program that has the old file open reads the old value to its end."""
+    secrets = {"token": "/keys/token"}
+    container = await device.running(with_secrets(web, secrets))
+    with Path(f"/proc/{container.pid}/root/keys/token").open("rb") as file:
+        await device.settle(with_secrets(web, secrets, "q"), values={"token": b"new"})
+        assert file.read() == VALUES["token"]
+    assert device.box.podman("exec", container.id, "cat", "/keys/token") == "new"
 
 
 async def test_a_wiped_replica_leaves_no_secret(device, web):

@@ -37,6 +37,10 @@ class FakeRuntime:
         self.asked.append(("owner", container))
         return self.user
 
+    async def mount_points(self, container):
+        self.asked.append(("mount_points", container))
+        return frozenset()
+
     async def address(self, container):
         self.asked.append(("address", container))
         return self.ip

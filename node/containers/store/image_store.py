@@ -66,12 +66,6 @@ class ImageStore:
         self._seen.add(image_id)
         return image_id
 
-    def program(self, image_id: str) -> tuple[list[str], list[str]]:
-        """Return the entrypoint and the command that an image names."""
-        shown = self._api.call(Call("GET", f"/images/{bare(image_id)}/json")).json()
-        config = shown.get("Config") or {}
-        return list(config.get("Entrypoint") or ()), list(config.get("Cmd") or ())
-
     def discard(self, image_id: str, repositories: frozenset[str]) -> bool:
         """Take an image's names away but for one, then remove it by its ID.
 

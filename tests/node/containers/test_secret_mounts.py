@@ -5,7 +5,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from edge.errors import ConfigError
+from edge.model import Volume
 from node.containers import secret_mounts
+from tests.support import builders
 
 WORDS = st.lists(
     st.text("ab_.-", min_size=1, max_size=4).filter(lambda w: w not in {".", ".."}),
@@ -42,7 +44,6 @@ def test_a_file_lies_where_its_mount_shows_it():
     "target",
     [
         "token",
-        "/token",
         "",
         "/",
         "/run/../token",
@@ -87,3 +88,43 @@ def test_a_variable_is_a_file_that_a_shell_reads():
 def test_without_a_variable_no_shell_is_needed():
     """Most images of one program have none."""
     assert secret_mounts.entered(["/run/secrets/a"], ("run",)) == ["run"]
+
+
+def test_a_file_in_the_root_folder_has_a_place_of_its_own():
+    """It must not be taken for the vault's own files, or for another folder."""
+    places = secret_mounts.file_places("/v", "c", ["/_digest", "/app/x"])
+    assert places == {"/_digest": "/v/c/_root/_digest", "/app/x": "/v/c/app/x"}
+
+
+@pytest.mark.parametrize(
+    ("secrets", "expected"),
+    [
+        ({"a": "/run/secrets/a", "b": "/new/b", "c": "$C"}, set()),
+        ({"a": "/app/.env"}, {"/app"}),
+        ({"a": "/.env", "b": "/etc/b", "c": "/etc/ssl/c"}, {"/", "/etc"}),
+        ({"a": "/tls/key"}, {"/tls"}),
+        ({"a": "/data/keys/a"}, {"/data/keys"}),
+        ({"readable-a": "/new/a"}, {"/new"}),
+    ],
+)
+def test_a_folder_is_mounted_only_where_it_hides_nothing(secrets, expected):
+    """The image has /app, /tls has a plain file, and /data is a volume."""
+    volumes = (Volume(source="data", target="/data"),)
+    workload = builders.workload("web", secrets=secrets, volumes=volumes)
+    assert secret_mounts.unmountable(workload, {"/app"}, ["/tls/cert"]) == expected
+
+
+@pytest.mark.parametrize(
+    ("environment", "has_shell", "expected"),
+    [
+        (["PATH"], True, False),
+        (["PATH"], False, True),
+        (["discovery.type"], True, True),
+        (["discovery.type", "LD_PRELOAD"], True, False),
+    ],
+)
+def test_the_images_shell_is_used_where_it_is_enough(environment, has_shell, expected):
+    """Containers that work with their own shell do not get another one."""
+    assert (
+        secret_mounts.needs_device_shell(environment, has_shell=has_shell) is expected
+    )

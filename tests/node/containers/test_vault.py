@@ -2,6 +2,8 @@
 
 import os
 import stat
+import subprocess
+import sys
 from collections.abc import Iterator
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -10,12 +12,12 @@ import pytest
 
 from edge.errors import ConfigError, RuntimeFailure
 from node.containers.user_ids import UserIds
-from node.containers.vault import CAPACITY, Vault
+from node.containers.vault import CAPACITY, Access, Vault
 
 MEMORY = "/dev/shm"  # a tmpfs on every Linux; elsewhere opening fails, as it should
 DISK = "/var/tmp"  # keeps its files when the machine starts again
 TOKEN = "/run/secrets/token"
-OWNER = UserIds(os.getuid(), os.getgid())
+OWNER = Access(UserIds(os.getuid(), os.getgid()))
 
 
 @pytest.fixture
@@ -56,7 +58,7 @@ def test_a_secret_is_readable_by_its_owner_only(vault):
     vault.fill("c", {TOKEN: b"x"}, OWNER, "p")
     status = (vault.root / "c/run_secrets/token").stat()
     assert stat.S_IMODE(status.st_mode) == 0o400
-    assert (status.st_uid, status.st_gid) == OWNER
+    assert (status.st_uid, status.st_gid) == OWNER.owner
     assert stat.S_IMODE((vault.root / "c").stat().st_mode) == 0o711
 
 
@@ -137,3 +139,37 @@ def test_two_folders_of_one_container_are_two_places(vault):
         for name, content in files_of(vault).items()
         if "_digest" not in name
     } == {"c/a_b/x": b"1", "c/a__b/x": b"2"}
+
+
+ROTATE = """
+import os, sys
+from pathlib import Path
+from node.containers.user_ids import UserIds
+from node.containers.vault import Access, Vault
+os.umask(0o077)
+access = Access(UserIds(1234, 2345), mounted=frozenset({"/app/.env"}))
+Vault(Path(sys.argv[1])).fill("c", {"/app/.env": sys.argv[2].encode()}, access, "p")
+"""
+
+
+def test_a_file_mounted_alone_is_rewritten_with_the_units_capabilities(vault):
+    """The mount holds the inode, and root may not write to another user's file."""
+    limited = ["setpriv", "--bounding-set=-all,+chown,+dac_read_search"]
+    path, inodes = vault.root / "c/app/.env", set()
+    for value in ("a long first value", "short"):
+        command = [sys.executable, "-c", ROTATE, str(vault.root), value]
+        subprocess.run([*limited, *command], check=True)
+        status = path.stat()
+        inodes.add(status.st_ino)
+        assert path.read_text() == value
+        assert (status.st_uid, stat.S_IMODE(status.st_mode)) == (1234, 0o400)
+    assert len(inodes) == 1
+
+
+def test_other_users_of_the_device_cannot_reach_a_readable_secret(vault):
+    """Its mode lets everybody read it, so a folder above must keep them out."""
+    access = OWNER._replace(readable=frozenset({TOKEN}))
+    vault.fill("c", {TOKEN: b"x"}, access, "p")
+    path = vault.root / "c/run_secrets/token"
+    assert stat.S_IMODE(path.stat().st_mode) == 0o644
+    assert stat.S_IMODE((vault.root / "c").stat().st_mode) == 0o700

@@ -9,7 +9,7 @@ from edge.names import Slot
 from node.containers.actions import Create, Provide, Pull, Remove, Start, Stop, Wipe
 from node.containers.replica import Replica
 from node.containers.user_ids import UserIds
-from node.containers.vault import Vault
+from node.containers.vault import Access, Vault
 from node.reconcile import perform
 from tests.support.fake_runtime import FakeRuntime
 from tests.support.replicas import a_replica, a_workload, image
@@ -83,7 +83,7 @@ async def test_secrets_go_to_the_vault_for_the_containers_user(runtime, vault):
     provide = Provide(replica=SECRET, container="c", reason="")
     await perform.perform(provide, runtime, vault, opened)
     files = {"/run/secrets/token": b"x"}
-    assert vault.asked == [("fill", "c", files, UserIds(1234, 2345), "p")]
+    assert vault.asked == [("fill", "c", files, Access(UserIds(1234, 2345)), "p")]
 
 
 async def test_secrets_that_cannot_be_opened_fill_nothing(runtime, vault):

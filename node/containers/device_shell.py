@@ -1,0 +1,77 @@
+"""A copy of the device's own shell, mounted into containers whose image has none.
+
+The copy includes the dynamic loader and the libraries, so it runs in any image and
+matches the device's architecture without Tutti shipping a binary. It is made once, on
+disk: containers mount it again after a power cut. It holds no secret.
+"""
+
+import os
+import re
+import shutil
+import subprocess
+from pathlib import Path
+
+from edge import files
+from edge.errors import ConfigError, StoreError
+from node.containers.secret_mounts import LOADER_NAME, SHELL_NAME
+
+CANDIDATES = ("/bin/bash", "/bin/sh")
+"""Bash comes first: dash drops variables with names such as ``discovery.type``."""
+EXECUTABLE = 0o755
+TRACE_TIMEOUT = 30.0  # seconds; it takes milliseconds
+LIBRARY = re.compile(r"^\s*(?:(\S+) => )?(/\S+) \(0x", re.MULTILINE)
+"""A line of ldd(1): a library with its name and path, or the loader with a path."""
+
+
+def install(folder: Path) -> None:
+    """Copy the shell into ``folder`` unless it is there.
+
+    Raises `StoreError` if the copy cannot be written, and `ConfigError` if the device
+    has no shell that can be copied.
+    """
+    if (folder / SHELL_NAME).exists():
+        return
+    try:
+        sources = _sources()
+        shutil.rmtree(folder, ignore_errors=True)  # an interrupted copy
+        files.make_folder(folder)
+        folder.chmod(EXECUTABLE)
+        # The shell is written last, so its presence means that the copy is complete.
+        for name, source in sources.items():
+            files.write(folder / name, Path(source).read_bytes(), mode=EXECUTABLE)
+    except (OSError, subprocess.TimeoutExpired) as error:
+        problem = f"cannot copy the device's shell to {folder}: {error}"
+        raise StoreError(problem) from error
+
+
+def _sources() -> dict[str, str]:
+    """Return the name in the copy → path on the device, with the shell last."""
+    for shell in filter(os.path.exists, CANDIDATES):
+        # With this variable the loader lists the libraries instead of running it.
+        traced = subprocess.run(
+            [shell, "-c", ":"],
+            env={"LD_TRACE_LOADED_OBJECTS": "1"},
+            capture_output=True,
+            text=True,
+            check=False,
+            timeout=TRACE_TIMEOUT,
+        )
+        sources = libraries(traced.stdout)
+        if LOADER_NAME in sources:
+            return sources | {SHELL_NAME: shell}
+    raise ConfigError(
+        "cannot set secret variables in this image: the device has no shell to mount "
+        'into it; install bash there, or use a file such as "/run/secrets/password"'
+    )
+
+
+def libraries(trace: str) -> dict[str, str]:
+    """Return the name in the copy → path on the device, from the output of ldd(1)."""
+    sources = {}
+    for name, path in LIBRARY.findall(trace):
+        # Libraries from /etc/ld.so.preload have no name either (Raspberry Pi OS).
+        if re.match(r"ld(64)?[-.]", Path(path).name):
+            sources[LOADER_NAME] = path
+        elif name:
+            sources[Path(name).name] = path
+    return sources

@@ -1,0 +1,148 @@
+"""Adapts a container's spec to its image, so that its secrets work there.
+
+Two things depend on the image: whether a secret's folder would hide files, and whether
+there is a shell to set secret variables. Podman shows files of containers only, so a
+temporary container is created, inspected and removed, once for each image and path.
+
+Calls block; run them in a thread.
+"""
+
+from collections.abc import Collection, Mapping
+from pathlib import Path
+from threading import Lock
+from typing import Any
+
+from edge.errors import ConfigError, RuntimeFailure
+from node.containers import container_spec, device_shell, secret_mounts, vault
+from node.containers.container_spec import Host
+from node.containers.podman_api import NOT_FOUND, UNLISTED, Call, PodmanApi
+from node.containers.replica import Replica
+
+SHELL_OPTIONS = ("rbind", "ro", "nosuid", "nodev", "exec", "z")
+CACHE_MAX = 1024  # paths; a device has a few dozen
+
+
+class SecretSetup:
+    """Prepares the containers of one device for their secrets."""
+
+    def __init__(self, api: PodmanApi, host: Host) -> None:
+        """Store the arguments; nothing is called yet."""
+        self._api = api
+        self._host = host
+        self._exists: dict[tuple[str, str], bool] = {}
+        """Image ID and path → whether the image has that path."""
+        self._lock = Lock()
+
+    def adapt(self, spec: dict[str, Any], replica: Replica) -> dict[str, Any]:
+        """Return ``spec`` with the mounts and entrypoint that its secrets need."""
+        workload = replica.workload
+        if workload.disk or not workload.secrets:
+            return spec
+        has_variables = bool(secret_mounts.variables(workload.secrets.values()))
+        paths = secret_mounts.image_folders(workload)
+        paths += (secret_mounts.SHELL,) if has_variables else ()
+        existing = self._existing(spec["image"], paths)
+        spec = self._with_file_mounts(spec, replica, existing)
+        if not has_variables:
+            return spec
+        return self._with_variables(spec, replica, existing)
+
+    def _with_file_mounts(
+        self, spec: dict[str, Any], replica: Replica, existing: Collection[str]
+    ) -> dict[str, Any]:
+        """Replace each folder mount that would hide something by mounts of files."""
+        root, name = self._host.secrets, spec["name"]
+        targets = replica.workload.secrets.values()
+        folders = {
+            secret_mounts.place(root, name, folder): folder
+            for folder in secret_mounts.folders(targets)
+        }
+        others = [
+            e["Destination"] for e in spec["mounts"] if e["Source"] not in folders
+        ]
+        unmountable = secret_mounts.unmountable(replica.workload, existing, others)
+        mounts = []
+        for mount in spec["mounts"]:
+            folder = folders.get(mount["Source"])
+            if folder not in unmountable:
+                mounts.append(mount)
+                continue
+            for path, source in secret_mounts.files_in(root, name, targets, folder):
+                vault.reserve(Path(source))
+                mounts.append(mount | {"Source": source, "Destination": path})
+        return spec | {"mounts": mounts}
+
+    def _with_variables(
+        self, spec: dict[str, Any], replica: Replica, existing: Collection[str]
+    ) -> dict[str, Any]:
+        """Start the program through a shell that sets the secret variables."""
+        workload = replica.workload
+        image = self._api.call(Call("GET", f"/images/{spec['image']}/json")).json()
+        config: Mapping[str, Any] = image.get("Config") or {}
+        command = [*workload.entrypoint, *workload.command]
+        if not workload.entrypoint:  # an entrypoint also overrides the image's command
+            arguments = workload.command or config.get("Cmd") or ()
+            command = [*(config.get("Entrypoint") or ()), *arguments]
+        if not command:
+            raise ConfigError(
+                "cannot start it: its image has no command; set `command`"
+            )
+        names = [each.partition("=")[0] for each in config.get("Env") or ()]
+        has_device_shell = secret_mounts.needs_device_shell(
+            [*names, *spec["env"]], has_shell=secret_mounts.SHELL in existing
+        )
+        entrypoint = secret_mounts.entered(
+            workload.secrets.values(), command, has_device_shell=has_device_shell
+        )
+        spec = spec | {"entrypoint": entrypoint, "command": []}
+        return self._with_device_shell(spec) if has_device_shell else spec
+
+    def _with_device_shell(self, spec: dict[str, Any]) -> dict[str, Any]:
+        folder = Path(self._host.files, "shell")
+        with self._lock:
+            device_shell.install(folder)
+        mount = {
+            "Type": "bind",
+            "Source": str(folder),
+            "Destination": secret_mounts.DEVICE_SHELL,
+            "Options": list(SHELL_OPTIONS),
+        }
+        labels = spec["labels"] | {secret_mounts.SHELL_LABEL: "device"}
+        return spec | {"mounts": [*spec["mounts"], mount], "labels": labels}
+
+    def _existing(self, image: str, paths: Collection[str]) -> frozenset[str]:
+        """Return those of ``paths`` that exist in an image."""
+        with self._lock:
+            if any((image, path) not in self._exists for path in paths):
+                if len(self._exists) > CACHE_MAX:
+                    self._exists.clear()
+                self._exists |= self._inspect(image, paths)
+            return frozenset(path for path in paths if self._exists[image, path])
+
+    def _inspect(
+        self, image: str, paths: Collection[str]
+    ) -> dict[tuple[str, str], bool]:
+        name = f"{container_spec.PREFIX}-inspect-{self._host.node}{UNLISTED}"
+        url = f"/containers/{name}"
+        remove = Call("DELETE", url, {"force": "true"})
+        self._api.call(remove, missing_is_fine=True)  # a crash may have left one
+        body = {
+            "name": name,
+            "image": image,
+            "entrypoint": ["/never-started"],
+            "netns": {"nsmode": "none"},
+            "image_volume_mode": "ignore",
+            "healthconfig": {"Test": ["NONE"]},
+        }
+        self._api.call(Call("POST", "/containers/create", body=body))
+        exists = {}
+        try:
+            for path in paths:
+                request = Call("HEAD", f"{url}/archive", {"path": path})
+                reply = self._api.call(request, missing_is_fine=True)
+                exists[image, path] = reply.status != NOT_FOUND
+        finally:
+            removed = self._api.call(remove, missing_is_fine=True)
+        if removed.status == NOT_FOUND:  # then a 404 above said nothing about the path
+            raise RuntimeFailure(f"cannot inspect its image: {name} was removed")
+        return exists
