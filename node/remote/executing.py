@@ -1,9 +1,12 @@
 """Serves ``exec``: a command in a container, with the operator at its streams."""
 
+from msgspec.structs import replace
+
 from edge.errors import ConfigError
 from edge.remote import terminal
 from edge.remote.bodies import Execute, Size
-from node.remote.call import RemoteCall
+from node.containers import secret_mounts
+from node.remote.call import RemoteCall, subject
 from node.remote.podman import exec_session
 from node.remote.podman.exec_session import ExecSession
 from node.remote.stream import Stream, beside
@@ -15,6 +18,7 @@ async def serve(call: RemoteCall, stream: Stream) -> None:
     if not container.is_running:
         problem = f"cannot run a command in {container.slot}: it is {container.state}"
         raise ConfigError(f"{problem}; `edgectl logs {container.slot}` may say why")
+    asked = _with_secret_variables(call, asked)
     session = await exec_session.make(call.place.podman, container.id, asked)
     try:
         reader = await session.start()
@@ -24,6 +28,22 @@ async def serve(call: RemoteCall, stream: Stream) -> None:
         await stream.send(terminal.ended(await session.exit_code()))
     finally:
         await session.aclose()
+
+
+def _with_secret_variables(call: RemoteCall, asked: Execute) -> Execute:
+    """Give the command the secret variables that the container's program has.
+
+    They are not passed to Podman, which would store them in its database.
+    """
+    signed = subject(call.place, call.container)
+    if signed is None or signed.workload is None:
+        return asked
+    command = secret_mounts.entered(
+        signed.workload.secrets.values(),
+        asked.command,
+        has_device_shell=call.container.has_device_shell,
+    )
+    return replace(asked, command=tuple(command))
 
 
 async def _feed(session: ExecSession, stream: Stream, size: Size | None) -> None:

@@ -135,6 +135,8 @@ def test_passwords_are_where_programs_look_for_them_and_nowhere_else(lab):
     variable = "echo $(tr '\\0' '\\n' < /proc/1/environ | grep PASSWORD=)"
     known = "DOCKER_INFLUXDB_INIT_PASSWORD="
     assert inside(lab, "charts/store", variable) == f"{known}correct-horse"
+    in_exec = inside(lab, "charts/store", "echo $DOCKER_INFLUXDB_INIT_PASSWORD")
+    assert in_exec == "correct-horse"
     assert inside(lab, "charts/charts", "cat /run/secrets/admin") == "battery-staple"
     signed = lab.edgectl("show", "charts").stdout
     assert "correct-horse" not in signed + lab.edgectl("plan", *CHARTS).stdout
