@@ -1,8 +1,8 @@
-"""What is mounted into a container: volumes, and the folders of its secrets.
+"""What is mounted into a container: volumes, folders in memory, and secret files.
 
-Secrets are mounted as read-only *folders*, so that a rotated value reaches a running
-container. A folder hides what the image has there: system folders are refused, and so
-are folders and volumes inside one another, where the order of mounts would decide.
+A container can have a secret file almost anywhere: the device mounts the file alone
+where its folder would hide something. A virtual machine always gets whole folders, so
+there system folders are refused, and so are folders and disks inside one another.
 """
 
 from collections.abc import Mapping
@@ -10,13 +10,10 @@ from collections.abc import Mapping
 from edge.manifest import parts
 from edge.manifest.fields import Place, Table, converted
 from edge.model import Tmpfs, Volume
+from edge.secret_files import SYSTEM_FOLDERS
 
-_SYSTEM_FOLDERS = """
-/bin /boot /dev /etc /home /lib /lib64 /media /mnt /opt /proc /root /run /sbin /srv
-/sys /tmp /usr /usr/bin /usr/lib /usr/local /usr/sbin /var /var/lib
-"""
-# A program finds nothing of its own any more when one of these is hidden.
-SYSTEM_FOLDERS = frozenset(_SYSTEM_FOLDERS.split())
+PODMANS = frozenset({"/etc/hosts", "/etc/resolv.conf", "/etc/hostname"})
+"""Files that each container has of its own."""
 SHARED_MEMORY = "/dev/shm"  # noqa: S108 - a path inside a container
 VARIABLE = "$"
 """Begins what is no file, but a variable of the program."""
@@ -70,19 +67,38 @@ def secrets(table: Table) -> dict[str, str]:
                 raise place.error(f"cannot keep two secrets in {value}")
             continue
         file = converted(value, parts.path, place)
-        _check_folder(file, place)
-        _check_neighbours(file, _files(found), targets, place)
+        if "disk" in table:
+            _check_folder(file, place)
+            _check_neighbours(file, _files(found), targets, place)
+        _check_file(file, _files(found), targets, place)
         found[name] = file
     return found
 
 
 def secret_folders(table: Table) -> set[str]:
-    """Return the folders that secrets replace."""
-    return {_folder(each) for each in _files(secrets(table))}
+    """Return the folders that secrets replace, which they do in a virtual machine."""
+    files = _files(secrets(table)) if "disk" in table else ()
+    return {_folder(each) for each in files}
 
 
 def _files(found: Mapping[str, str]) -> list[str]:
     return [each for each in found.values() if not each.startswith(VARIABLE)]
+
+
+def _check_file(file: str, files: list[str], targets: list[str], place: Place) -> None:
+    """Raise if the container needs the path, or another mount does."""
+    problem = f"cannot keep a secret in {file}"
+    if is_systems(file) or file in PODMANS:
+        advice = "write a path such as /run/secrets/token"
+        raise place.error(f"{problem}: the container needs what is there; {advice}")
+    if file in files:
+        raise place.error(f"cannot keep two secrets in {file}")
+    for other in files:
+        if _is_inside(file, other) or _is_inside(other, file):
+            raise place.error(f"{problem}: {other} is a secret file; use another path")
+    for target in targets:
+        if target == file or _is_inside(target, file):
+            raise place.error(f"{problem}: {target} is a volume; use another path")
 
 
 def _check_folder(file: str, place: Place) -> None:
@@ -97,8 +113,6 @@ def _check_neighbours(
 ) -> None:
     """Raise when the folder of ``file`` and another mount lie inside one another."""
     folder = _folder(file)
-    if file in files:
-        raise place.error(f"cannot keep two secrets in {file}")
     for other in {_folder(other) for other in files} - {folder}:
         if _is_inside(folder, other) or _is_inside(other, folder):
             raise place.error(

@@ -17,8 +17,6 @@ from edge.names import FACT_PREFIX
 from edge.placement import values
 
 COUNT_MAX = 64  # `edge.model.Workload.files`
-PODMANS = frozenset({"/etc/hosts", "/etc/resolv.conf", "/etc/hostname"})
-"""Files that each container has of its own."""
 Read = Callable[[str], bytes]
 """Returns a file by its name in the manifest; raises `OSError`."""
 
@@ -27,6 +25,7 @@ def files(table: Table) -> tuple[FileDraft, ...]:
     """Return the files of a workload: path in the container, and name beside it."""
     taken = {each.target: "a volume" for each in mounts.volumes(table)}
     taken |= {each.target: "a folder in memory" for each in mounts.tmpfs(table)}
+    taken |= dict.fromkeys(mounts.secrets(table).values(), "a secret")
     folders = mounts.secret_folders(table)
     found = []
     for target, value, place in table.pairs("files", COUNT_MAX):
@@ -47,7 +46,7 @@ def reload(table: Table) -> str:
 def _check(
     target: str, taken: Mapping[str, str], folders: set[str], place: Place
 ) -> None:
-    if mounts.is_systems(target) or target in PODMANS:
+    if mounts.is_systems(target) or target in mounts.PODMANS:
         problem = f"cannot put a file at {target}: the container needs what is there"
         raise place.error(problem)
     if target in taken:

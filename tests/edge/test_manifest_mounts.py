@@ -6,10 +6,13 @@ from edge import manifest
 from edge.errors import ManifestError
 from edge.model import Workload
 
+GUEST = 'resources = { memory = "512MiB" }\ndisk = "h:1/disk:1"'
+
 
 def workload(fields: str) -> Workload:
     """Return the workload with these lines."""
-    text = f'name = "app"\n[workload.app]\nimage = "h:1/app:1"\n{fields}\n'
+    image = "" if GUEST in fields else 'image = "h:1/app:1"'
+    text = f'name = "app"\n[workload.app]\n{image}\n{fields}\n'
     return manifest.parse(text).workloads[0].template
 
 
@@ -42,9 +45,9 @@ def test_secrets_share_a_folder() -> None:
 
 
 @pytest.mark.parametrize("file", ["/token", "/etc/token", "/run/token", "/proc/1/x"])
-def test_a_secret_in_a_system_folder_is_refused(file: str) -> None:
-    """Its folder is replaced: the container would lose /etc."""
-    error = refusal(f'secrets = {{ token = "{file}" }}')
+def test_a_guests_secret_in_a_system_folder_is_refused(file: str) -> None:
+    """Its folder is replaced: the guest would lose /etc."""
+    error = refusal(f'secrets = {{ token = "{file}" }}\n{GUEST}')
     assert "its folder is replaced" in error.problem
     assert (error.path, error.line) == ("workload.app.secrets.token", 4)
 
@@ -62,17 +65,34 @@ def test_two_secrets_in_one_file_are_refused() -> None:
 
 
 @pytest.mark.parametrize(("a", "b"), [("/s/x", "/s/in/y"), ("/s/in/y", "/s/x")])
-def test_folders_of_secrets_are_not_nested(a: str, b: str) -> None:
+def test_folders_of_a_guests_secrets_are_not_nested(a: str, b: str) -> None:
     """The inner one could not be mounted into a read-only outer one."""
-    error = refusal(f'secrets = {{ a = "{a}", b = "{b}" }}')
+    error = refusal(f'secrets = {{ a = "{a}", b = "{b}" }}\n{GUEST}')
     assert "use one folder for both" in error.problem
 
 
-@pytest.mark.parametrize("target", ["/run/secrets", "/run/secrets/more"])
-def test_a_volume_is_not_in_a_folder_of_secrets(target: str) -> None:
-    """Which of the two is seen would depend on the order."""
-    secret = 'secrets = { token = "/run/secrets/token" }'
-    assert "is a volume" in refusal(f'volumes = ["v:{target}"]\n{secret}').problem
+NEIGHBOURS = """
+volumes = ["v:/data"]
+files = { "/tls/cert.pem" = "cert.pem" }
+secrets = { other = "/s/x", token = "%s" }
+"""
+
+
+@pytest.mark.parametrize(
+    "file", ["/.env", "/etc/token", "/tls/key.pem", "/data/token", "/s/in/y"]
+)
+def test_a_containers_secret_may_share_its_folder(file: str) -> None:
+    """The device mounts the file alone."""
+    assert workload(NEIGHBOURS % file).secrets["token"] == file
+
+
+@pytest.mark.parametrize(
+    "file",
+    ["/etc", "/etc/hosts", "/proc/1/x", "/data", "/tls/cert.pem", "/s/x/y", "/s"],
+)
+def test_a_secret_does_not_take_a_path_that_is_in_use(file: str) -> None:
+    """One of the two would be lost, or the container could not start."""
+    assert file in refusal(NEIGHBOURS % file).problem
 
 
 def test_two_volumes_at_one_place_are_refused() -> None:
