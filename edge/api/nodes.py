@@ -98,6 +98,10 @@ class NodeRow(Struct, frozen=True, kw_only=True, gc=False):
     firewall: Annotated[
         str, Meta(description="which one cuts its containers off, empty for none")
     ] = ""
+    features: Annotated[
+        tuple[str, ...],
+        Meta(description="what its edge-node supports beyond its schema number"),
+    ] = ()
 
 
 class Nodes(Struct, frozen=True, kw_only=True):

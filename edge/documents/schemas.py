@@ -31,6 +31,7 @@ Part = TypeVar("Part", bound=msgspec.Struct)
 FIRST = 1
 """What every release reads."""
 PROGRAM = "edge-node/"
+FEATURE = "feature/"
 RELEASES = 16
 """How many a fleet may run at once before their words are read for each device."""
 Shapes = frozenset[type[msgspec.Struct]]
@@ -123,14 +124,22 @@ def plan_members(numbers: Iterable[int]) -> int:
     return PLAN_MEMBERS_MAX if are_new else PLAN_MEMBERS_FIRST
 
 
-def said(number: int, release: str = "") -> tuple[str, ...]:
+def said(
+    number: int, release: str = "", features: Iterable[str] = ()
+) -> tuple[str, ...]:
     """Return how a report says what its device reads, and by which edge-node.
 
     The first release listed payload types here, and no hub ever minded other words. A
     field for it would keep reports from older devices, which need them as evidence.
     """
     numbers = (str(number),) if number > FIRST else ()
-    return (*numbers, f"{PROGRAM}{release}") if release else numbers
+    program = (f"{PROGRAM}{release}",) if release else ()
+    return (*numbers, *program, *(FEATURE + each for each in features))
+
+
+def features(words: Iterable[str]) -> tuple[str, ...]:
+    """Return what a device reports it can do that has no schema number."""
+    return tuple(e.removeprefix(FEATURE) for e in words if e.startswith(FEATURE))
 
 
 def read(words: Iterable[str]) -> int:

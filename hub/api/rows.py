@@ -87,6 +87,7 @@ def node(view: FleetView, standing: Standing) -> NodeRow:
         joined_at=min(issued, default=0.0),
         schema=standing.schema,
         version=standing.release,
+        features=schemas.features(report.schemas) if report else (),
     )
 
 

@@ -12,7 +12,7 @@ from typing import Unpack
 
 from msgspec.structs import replace
 
-from edge import __version__, documents
+from edge import __version__, documents, secret_files
 from edge.documents import Report, schemas
 from edge.errors import EdgeError, StoreError
 from edge.events.parts import DeviceParts
@@ -441,7 +441,9 @@ class Agent:
             facts=self.facts,
             replicas=tuple(replicas),
             held=self.held(),
-            schemas=schemas.said(schemas.newest(), __version__),
+            schemas=schemas.said(
+                schemas.newest(), __version__, (secret_files.FEATURE,)
+            ),
             neighbours=tuple(neighbours),
             failures=self.failures(),
         )

@@ -15,7 +15,7 @@ from pathlib import Path
 import pytest
 import yaml
 
-from edge import __version__
+from edge import __version__, secret_files
 from edge.ctl.integrations.prometheus import CONFIG
 from tests.support import labs, odd_registry, registries
 from tests.support.labs import Lab, wait
@@ -104,6 +104,7 @@ def test_devices_enrol_by_themselves(fleet):
     assert list(rows[0]) == keys
     told = json.loads(fleet.edgectl("describe", "node", "n1", "-o", "json").stdout)
     assert told["node"]["version"] == __version__
+    assert secret_files.FEATURE in told["node"]["features"]
 
 
 def test_a_machine_that_is_not_there_is_not_found(fleet):
