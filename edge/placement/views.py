@@ -58,6 +58,8 @@ class NodeView(msgspec.Struct, frozen=True, kw_only=True):
     """Secrets sealed to it, as ``deployment/name``."""
     schema: int = 0
     """Which schema number it reads (`edge.documents.schemas`), 0 while unknown."""
+    features: tuple[str, ...] = ()
+    """As in `edge.api.nodes.NodeRow`; only `edgectl` fills it in."""
 
     @property
     def is_known(self) -> bool:

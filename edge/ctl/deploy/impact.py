@@ -14,6 +14,7 @@ from typing import Literal
 import msgspec
 from msgspec import Struct, field
 
+from edge import secret_files
 from edge.ctl.deploy import difference
 from edge.ctl.deploy.plan import Change, Plan
 from edge.ctl.output import units
@@ -120,7 +121,12 @@ def told(plan: Plan, ground: Ground) -> Plan:
         course=tuple(_course(staged, ground)),
         losses=tuple(_losses(staged, ground)),
         shortages=some(_memory_shortages(staged, ground)),
-        notes=(*staged.notes, *_unread(staged, ground), *_emulated(staged, ground)),
+        notes=(
+            *staged.notes,
+            *_unread(staged, ground),
+            *_hidden_by_secrets(staged, ground),
+            *_emulated(staged, ground),
+        ),
     )
 
 
@@ -136,6 +142,25 @@ def _unread(plan: Plan, ground: Ground) -> Iterator[str]:
     if old and plan.is_new_version:
         why = f"the edge-node there is too old for `{name}`: upgrade it"
         yield f"what {few(old)} runs stays at the version before: {why}"
+
+
+def _hidden_by_secrets(plan: Plan, ground: Ground) -> Iterator[str]:
+    """Yield a warning where a device is too old to mount a secret file alone."""
+    for name, workload in sorted(ground.new.items()):
+        paths = secret_files.needs_feature(workload)
+        there = {NodeName(each.node) for each in plan.changes if each.workload == name}
+        views = (ground.nodes[each] for each in sorted(there & ground.nodes.keys()))
+        old = [
+            each.name
+            for each in views
+            if paths and each.is_known and secret_files.FEATURE not in each.features
+        ]
+        if old:
+            yield (
+                f"{name}: on {few(old)} the secret {paths[0]} hides the rest of its "
+                "folder and only the container's user can read it: upgrade edge-node "
+                "there, and the hub"
+            )
 
 
 def _emulated(plan: Plan, ground: Ground) -> Iterator[str]:

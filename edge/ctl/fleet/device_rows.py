@@ -115,6 +115,7 @@ def _view(
         ready=row.approved,
         reporting=row.reporting,
         schema=row.schema,
+        features=row.features,
         architecture=facts.architecture if facts else "",
         memory=facts.memory if facts else 0,
         cpus=facts.cpus if facts else 0,

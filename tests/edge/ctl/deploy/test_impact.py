@@ -3,6 +3,7 @@
 import msgspec
 import pytest
 
+from edge import secret_files
 from edge.ctl.deploy import impact
 from edge.model import MIB, Health, Port, Resources, Serve, Volume
 from edge.names import NodeName, Slot
@@ -329,3 +330,12 @@ def test_a_device_that_cannot_read_a_version_is_named():
     )
     said = stays(ground(OLD, version(2, web()), *old), 3).notes
     assert not any("too old" in each for each in said)
+
+
+def test_devices_that_would_hide_a_secrets_folder_are_named():
+    """They accept the deployment, and mount all of /etc from memory."""
+    new = msgspec.structs.replace(THREE[0], features=(secret_files.FEATURE,))
+    after = version(2, web(secrets={"key": "/etc/key"}))
+    notes = stays(ground(OLD, after, new, *THREE[1:]), 3).notes
+    (note,) = [each for each in notes if "/etc/key" in each]
+    assert ("n1" in note, "n2" in note, "n3" in note) == (False, True, True)
