@@ -230,6 +230,11 @@ class Hub:
         found, etag = self._polled(path, Stage, etag, wait)
         return (self.opened(found) if found else None), etag
 
+    def sealed_stage(self, deployment: str) -> Stage | None:
+        """Return the state of a rollout without unsealing any container's output."""
+        path = f"/v1/rollouts/{quote(deployment, safe='')}"
+        return self._polled(path, Stage, "", 0.0)[0]
+
     def opened(self, stage: Stage) -> Stage:
         """Return a stage with the last lines that this operator may read."""
         return self._asker.read(stage)
