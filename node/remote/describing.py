@@ -4,7 +4,9 @@ Of containers it tells how they are, and neither commands nor environments.
 """
 
 import asyncio
+from collections.abc import Mapping
 from itertools import islice
+from typing import Any
 
 import msgspec
 
@@ -26,12 +28,18 @@ async def serve(call: RemoteCall, stream: Stream) -> None:
     asked, place = call.read(Describe), call.place
     newest = list(islice(reversed(place.agent.journal.events), asked.events))
     told = {
-        "status": place.status(),
+        "status": _without_output(place.status()),
         "podman": await _podman(PodmanApi(place.podman)),
         "tunnels": await place.traffic.tunnels(),
         "events": newest[::-1],
     }
     await stream.send(msgspec.json.encode(told))
+
+
+def _without_output(status: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the status without the last lines of containers that failed."""
+    failures = [each | {"log": ""} for each in status.get("bad", ())]
+    return {**status, "bad": failures}
 
 
 async def _podman(api: PodmanApi) -> dict[str, object]:

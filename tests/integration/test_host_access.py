@@ -7,6 +7,7 @@ import base64
 import dataclasses
 import json
 import os
+import re
 import shutil
 import signal
 import subprocess
@@ -219,6 +220,48 @@ def test_a_port_of_a_container_is_here_and_a_restart_keeps_it(fleet):
     assert fleet.containers("n1", "till") == before
 
 
+LEAKY = """
+name = "leaky"
+
+[workload.service]
+image = "REGISTRY/web:1"
+secrets = { value = "$VALUE" }
+env = { GREETING = "MARKER-env" }
+command = ["sh", "-c", "echo cannot log in with $VALUE; exit 1", "MARKER-argument"]
+files = { "/etc/redis.conf" = "redis.conf" }
+health = { http = "http://:80/MARKER-path?k=MARKER-query" }
+
+[workload.job]
+image = "REGISTRY/web:1"
+secrets = { value = "/run/secrets/value" }
+command = ["sh", "-c", "cat /run/secrets/value; exit 1"]
+run = {}
+
+[workload.typo]
+image = "REGISTRY/web:1"
+entrypoint = ["mysql -pMARKER-entrypoint"]
+"""
+
+
+@pytest.fixture
+def failing(fleet):
+    """A deployment that fails, and prints its secret while it does."""
+    value = fleet.folder / "leaky-value"
+    value.write_text("MARKER-secret")
+    (fleet.folder / "redis.conf").write_text("requirepass MARKER-file\n")
+    fleet.edgectl("secret", "set", "leaky/value", "--from-file", str(value), "--yes")
+    fleet.edgectl("deploy", fleet.manifest("leaky", LEAKY), "--yes", code=6)
+
+    def is_printed() -> bool:
+        status = fleet.edgectl("rollout", "status", "leaky", "-o", "json", code=None)
+        return "MARKER-secret" in status.stdout
+
+    wait(is_printed, "the operator sees the container's output")
+    yield
+    fleet.edgectl("delete", "leaky", "--yes")
+
+
+@pytest.mark.usefixtures("failing")
 def test_a_bundle_has_what_the_device_says_itself(fleet):
     """Its status, its decisions and its Podman; neither secrets nor log lines."""
     fleet.say("n1", "till", SPOKEN)
@@ -242,6 +285,10 @@ def test_a_bundle_has_what_the_device_says_itself(fleet):
     everything = b"".join(files.values()).decode()
     assert SECRET not in everything
     assert SPOKEN not in everything
+    assert re.findall(r"MARKER-\w+", everything) == []
+    units = json.loads(files["rollouts.json"])["leaky"]["units"]
+    assert any("exit code 1" in each["reason"] for each in units)
+    assert not any(each["last_lines"] for each in units)
 
 
 def test_a_narrow_operator_is_told_before_anything_is_signed(fleet, bob):

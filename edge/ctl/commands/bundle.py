@@ -15,12 +15,13 @@ from edge import __version__, files
 from edge.ctl.commands import doctor
 from edge.ctl.fleet.fleet import Fleet, open_fleet
 from edge.ctl.options import NODES, Chosen, shared
-from edge.ctl.output import scrub, tables, terminal
+from edge.ctl.output import bundle_fields, scrub, tables, terminal
 from edge.ctl.remote import inquiry
 from edge.ctl.remote.inquiry import Inquiry
 from edge.errors import EdgeError, Unreachable
 
 CONTENTS = "CONTENTS.txt"
+DEPLOYMENTS = "deployments.json"
 WORD_LEFT_OUT = ("ca", "box")
 """Of what a hub says of itself: long, and no help."""
 
@@ -99,7 +100,7 @@ def _hub(opened: Fleet, nodes: tuple[str, ...]) -> Iterator[BundleFile]:
 
     def rollouts() -> object:
         rows, _ = opened.hub.deployments_since("", 0.0)
-        return {row.name: opened.hub.stage(row.name)[0] for row in rows or ()}
+        return {row.name: opened.hub.sealed_stage(row.name) for row in rows or ()}
 
     def signed() -> object:
         opened.sync_trust()
@@ -111,7 +112,7 @@ def _hub(opened: Fleet, nodes: tuple[str, ...]) -> Iterator[BundleFile]:
         ("hub.json", "which hub it is, and its version", word),
         ("nodes.json", "devices: state, hardware, labels, addresses", hub.nodes),
         ("replicas.json", "what runs where, and why it does not", hub.replicas),
-        ("deployments.json", "what operators signed, without values of env", signed),
+        (DEPLOYMENTS, "what operators signed, without values of env", signed),
         ("rollouts.json", "how versions reached the fleet", rollouts),
         (
             "alerts.json",
@@ -129,32 +130,52 @@ def _hub(opened: Fleet, nodes: tuple[str, ...]) -> Iterator[BundleFile]:
         yield BundleFile(name=name, what=what, ask=ask)
 
 
+def _answers(parts: tuple[BundleFile, ...]) -> Iterator[tuple[str, object]]:
+    """Yield each file's name and data, or its error; a silent hub is asked once."""
+    unreachable = None
+    for part in parts:
+        try:
+            yield part.name, unreachable or part.ask()
+        except EdgeError as error:
+            unreachable = error if isinstance(error, Unreachable) else None
+            yield part.name, error
+
+
 def _collected(parts: tuple[BundleFile, ...]) -> Iterator[tuple[str, str]]:
     """Yield name and text of each file, and last the list of them all.
 
-    What cannot be had is named there with the reason; a hub that does not answer is
-    asked once.
+    A file that could not be collected is listed there with the reason.
     """
-    lines, silent = [], ""
+    answers = dict(_answers(parts))
+    quoted = _manifest_values(answers[DEPLOYMENTS])
+    lines = []
     for part in parts:
-        try:
-            if silent:
-                raise Unreachable(silent)
-            answer = part.ask()
-            missing = answer.missing if isinstance(answer, Inquiry) else {}
-            told = answer.told if isinstance(answer, Inquiry) else answer
-            found = scrub.value(msgspec.to_builtins(told, str_keys=True))
-        except EdgeError as error:
-            silent = str(error) if isinstance(error, Unreachable) else ""
-            lines.append(f"{part.name:18} is missing: {scrub.text(str(error))}")
+        answer = answers[part.name]
+        if isinstance(answer, EdgeError):
+            lines.append(
+                f"{part.name:18} is missing: {scrub.text(str(answer), quoted)}"
+            )
             continue
         lines.append(f"{part.name:18} {part.what}")
-        lines += [f"  without {who}: {scrub.text(why)}" for who, why in missing.items()]
-        yield part.name, f"{tables.to_json(found)}\n"
+        if isinstance(answer, Inquiry):
+            for node, reason in answer.missing.items():
+                lines.append(f"  without {node}: {scrub.text(reason, quoted)}")
+            answer = answer.told
+        data = msgspec.to_builtins(answer, str_keys=True)
+        allowed = scrub.select(data, bundle_fields.FILES[part.name], quoted)
+        yield part.name, f"{tables.to_json(allowed)}\n"
     lines.append(
-        f"\nWhat looks like a secret reads {scrub.REMOVED}. Keys are never in it."
+        f"\nFields that may hold a secret or container output read {scrub.REMOVED}."
     )
     yield CONTENTS, "\n".join(lines)
+
+
+def _manifest_values(deployments: object) -> tuple[str, ...]:
+    """Return the removed values of manifests, which an error message may quote."""
+    if isinstance(deployments, EdgeError):
+        return ()
+    data = msgspec.to_builtins(deployments, str_keys=True)
+    return scrub.removed_values(data, bundle_fields.FILES[DEPLOYMENTS])
 
 
 def _packed(folder: str, found: dict[str, str], now: int) -> bytes:

@@ -1,21 +1,26 @@
-"""Takes secrets out of what is handed to others.
+"""Removes secrets from data that is handed to others.
 
-A value goes by the name it stands under, and by how it looks. The values of a
-container's environment always go: nobody can say which of them is a password. Rather
-too much than too little: whoever reads a report can ask.
+`select` keeps the fields that an allowlist names and replaces all others, so a field
+that is added later is left out until somebody lists it. Text that is kept also goes
+through `text`, because error messages can quote a URL or a command.
 """
 
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from typing import TypeAlias
+
+from msgspec import Struct
 
 REMOVED = "[removed]"
-WHOLE = frozenset({"env", "secrets", "box", "keys", "log"})
-"""Fields of which only the names inside stay."""
+QUOTED_MIN = 8
+"""Shorter values are not searched for in messages: they would match ordinary words."""
 _NAMED = (
     r"pass(?:word|wd|phrase)?|pwd|secret|token|api[_-]?key|credential|private[_-]?key"
 )
 NAME = re.compile(rf"(?:^|[\W_])(?:{_NAMED})(?:$|[\W_\d])", re.IGNORECASE)
 OPTION = re.compile(rf"--?[\w-]*(?:{_NAMED})[\w-]*", re.IGNORECASE)
+PROGRAM = re.compile(r"[\w./+-]+")
+ORIGIN = re.compile(r"(\w+://)(?:\S*@)?([\w.:\[\]-]*)(.*)", re.DOTALL)
 PATTERNS = (
     (
         re.compile(
@@ -24,7 +29,10 @@ PATTERNS = (
         ),
         REMOVED,
     ),
-    (re.compile(r"(://)[^/\s@]+@"), rf"\1{REMOVED}@"),
+    (re.compile(r"(://)\S+@(?!sha256:)"), rf"\1{REMOVED}@"),
+    # A webhook's path is its password. A registry's (/v2/) names an image.
+    (re.compile(r"(https?://[^/\s]*/)(?!v2/)[^\s\"'`]+"), rf"\1{REMOVED}"),
+    (re.compile(r"(://[^\s?]*\?)[^\s\"'`]+"), rf"\1{REMOVED}"),
     (re.compile(r"\b(bearer|basic)\s+[\w.~+/=-]+", re.IGNORECASE), rf"\1 {REMOVED}"),
     (
         re.compile(
@@ -37,52 +45,115 @@ PATTERNS = (
     (re.compile(r"\beyJ[\w-]+\.[\w-]+\.[\w-]*"), REMOVED),
     (re.compile(r"\b(?:whsec_|gh[a-z]_|glpat-|xox[a-z]-|AKIA)[\w+/=-]+"), REMOVED),
 )
-"""What looks like a secret wherever it stands, and what is written instead."""
+"""What looks like a secret wherever it appears, and its replacement."""
 
 
-def text(said: str) -> str:
-    """Return a text without what looks like a secret."""
+class Entries(Struct, frozen=True):
+    """A mapping whose keys are names of things; ``rule`` applies to each value."""
+
+    rule: "Rule"
+
+
+class Message(Struct, frozen=True):
+    """Free text, which may quote values that were removed from other fields."""
+
+
+Rule: TypeAlias = Mapping[str, "Rule"] | Entries | Message | Callable[[object], object]
+"""What is kept of a value. A mapping lists the fields of an object, or of each object
+in a list."""
+
+
+def text(said: str, quoted: Sequence[str] = ()) -> str:
+    """Return a text without the ``quoted`` values and what looks like a secret."""
+    for value in quoted:
+        said = said.replace(value, REMOVED)
     for pattern, instead in PATTERNS:
         said = pattern.sub(instead, said)
     return said
 
 
-def value(found: object) -> object:
-    """Return plain data without secrets; fields and their order stay."""
-    match found:
-        case str():
-            return text(found)
-        case Mapping():
-            return {
-                text(str(key)): _field(str(key), each) for key, each in found.items()
-            }
-        case list() | tuple():
-            return _words(found)
+def select(data: object, rule: Rule, quoted: Sequence[str] = ()) -> object:
+    """Return plain data with what ``rule`` allows; fields and their order stay.
+
+    Data of another type than the rule expects is removed. ``quoted`` are values to
+    remove from messages.
+    """
+    if callable(rule):
+        return rule(data)
+    if isinstance(data, list | tuple):
+        return [select(item, rule, quoted) for item in data]
+    if isinstance(rule, Message):
+        return text(data, quoted) if isinstance(data, str) else remove(data)
+    if not isinstance(data, Mapping):
+        return remove(data)
+    return {
+        text(str(key)): select(value, _rule_for(rule, str(key), value), quoted)
+        for key, value in data.items()
+    }
+
+
+def _rule_for(parent: Mapping[str, Rule] | Entries, key: str, value: object) -> Rule:
+    if not isinstance(parent, Entries):
+        return parent.get(key, remove)
+    return remove if isinstance(value, str) and NAME.search(key) else parent.rule
+
+
+def keep(data: object) -> object:
+    """Keep a number, a switch or a short text, or a list of them."""
+    if isinstance(data, list | tuple):
+        return [keep(item) for item in data]
+    if isinstance(data, Mapping):
+        return remove(data)
+    return text(data) if isinstance(data, str) else data
+
+
+def remove(data: object) -> object:
+    """Keep only whether there was a value."""
+    if isinstance(data, list | tuple):
+        return [REMOVED] * len(data)
+    return REMOVED if data else data
+
+
+def keep_keys(data: object) -> object:
+    """Keep the keys of a mapping, such as the names of variables."""
+    if not isinstance(data, Mapping):
+        return remove(data)
+    return {text(str(key)): REMOVED for key in data}
+
+
+def keep_program(data: object) -> object:
+    """Keep the program of a command: any argument may be a password."""
+    match data:
+        case [str(program), *arguments] if PROGRAM.fullmatch(program):
+            return [text(program), *[REMOVED] * len(arguments)]
         case _:
-            return found
+            return remove(data)
 
 
-def _field(name: str, found: object) -> object:
-    if name in WHOLE:
-        return _emptied(found)
-    if isinstance(found, str) and found and NAME.search(name):
-        return REMOVED
-    return value(found)
+def keep_origin(data: object) -> object:
+    """Keep the scheme, host and port of a URL."""
+    match = ORIGIN.fullmatch(data) if isinstance(data, str) else None
+    if match is None:
+        return remove(data)
+    scheme, host, rest = match.groups()
+    return scheme + host + (rest if rest in {"", "/"} else f"/{REMOVED}")
 
 
-def _emptied(found: object) -> object:
-    """Return the names in a value, and nothing else of it."""
-    if isinstance(found, Mapping):
-        return dict.fromkeys(found, REMOVED)
-    return REMOVED if found else found
+def removed_values(data: object, rule: Rule) -> tuple[str, ...]:
+    """Return the lines of text that ``rule`` removes from ``data``, longest first.
+
+    A line that also appears in a field that is kept, such as a service's name in a
+    variable, is not secret.
+    """
+    kept = "\n".join(_lines(select(data, rule)))
+    lines = {line for line in _lines(data) if len(line) >= QUOTED_MIN}
+    removed = (line for line in lines if line not in kept)
+    return tuple(sorted(removed, key=lambda line: (-len(line), line)))
 
 
-def _words(found: Sequence[object]) -> list[object]:
-    """Return a list; in a command the word after ``--password`` is one."""
-    before = ("", *found)
-    return [
-        REMOVED
-        if isinstance(last, str) and OPTION.fullmatch(last) and isinstance(each, str)
-        else value(each)
-        for last, each in zip(before, found, strict=False)
-    ]
+def _lines(data: object) -> Iterator[str]:
+    if isinstance(data, str):
+        yield from map(str.strip, data.splitlines())
+    elif isinstance(data, Iterable):
+        for item in data.values() if isinstance(data, Mapping) else data:
+            yield from _lines(item)

@@ -5,8 +5,9 @@ import json
 import msgspec
 import pytest
 
-from edge.ctl.output import scrub
+from edge.ctl.output import bundle_fields, scrub
 from edge.ctl.output.scrub import REMOVED
+from edge.model import Health
 from tests.support import builders
 
 PLANTED = "hunter2"
@@ -26,13 +27,16 @@ PLANTED = "hunter2"
         "-----BEGIN PRIVATE KEY-----\nhunter2\n-----END PRIVATE KEY-----",
         "-----BEGIN OPENSSH PRIVATE KEY-----\nhunter2",
         "whsec_hunter2",
+        "proxy http://anna:a/b@hunter2@proxy.example:3128 refuses",
+        "cannot post to https://hooks.example/services/T1/hunter2: 404",
+        'Get "https://r.example/v2/web/blobs/1?X-Amz-Signature=hunter2": timeout',
         "a token: eyJhunter2.eyJhunter2.hunter2",
     ],
 )
 def test_what_looks_like_a_secret_goes(said: str) -> None:
     """Wherever it stands."""
     assert PLANTED not in scrub.text(said)
-    assert PLANTED not in json.dumps(scrub.value({"text": [said]}))
+    assert PLANTED not in json.dumps(scrub.select({"a": [said]}, {"a": scrub.keep}))
     assert REMOVED in scrub.text(said)
 
 
@@ -43,6 +47,7 @@ def test_what_looks_like_a_secret_goes(said: str) -> None:
         "secret web/token is sealed for no device",
         "cannot pull registry.example/web:1: 404 at https://registry.example/v2/",
         "edgectl token create --uses 20",
+        "initializing source docker://r.example:5000/web@sha256:ab: not found",
     ],
 )
 def test_other_sentences_stay(said: str) -> None:
@@ -51,15 +56,37 @@ def test_other_sentences_stay(said: str) -> None:
 
 
 def test_a_deployment_keeps_its_shape_and_none_of_its_values() -> None:
-    """Of the environment only names are shown; nobody knows which value matters."""
+    """Nobody knows which value or argument is a password."""
     workload = builders.workload(
         env={"GREETING": PLANTED},
-        command=("serve", "--password", PLANTED, "--port", "80"),
-        secrets={"token": "/run/secrets/token"},
+        command=("serve", f"-p{PLANTED}"),
+        entrypoint=(f"mysql -p{PLANTED}",),
+        health=Health(http=f"http://a:{PLANTED}@:80/{PLANTED}?k={PLANTED}"),
     )
-    signed = msgspec.to_builtins(builders.deployment(workloads=(workload,)))
-    found = scrub.value(signed)
-    text = json.dumps(found)
-    assert PLANTED not in text
-    assert '"GREETING": "[removed]"' in text
-    assert '["serve", "--password", "[removed]", "--port", "80"]' in text
+    selected = scrub.select(msgspec.to_builtins(workload), bundle_fields.WORKLOAD)
+    assert PLANTED not in json.dumps(selected)
+    assert selected["env"] == {"GREETING": REMOVED}
+    assert selected["command"] == ["serve", REMOVED]
+    assert selected["health"]["http"] == f"http://:80/{REMOVED}"
+
+
+def test_a_message_does_not_quote_what_was_removed_elsewhere() -> None:
+    """A command written as one word comes back in the reason why it cannot start."""
+    command = f"mysql -p{PLANTED}"
+    workload = builders.workload("database", command=(command,), env={"A": "database"})
+    quoted = scrub.removed_values(msgspec.to_builtins(workload), bundle_fields.WORKLOAD)
+    reason = scrub.select(f"database: cannot start {command}", scrub.Message(), quoted)
+    assert reason == f"database: cannot start {REMOVED}"
+
+
+@pytest.mark.parametrize("rule", [scrub.keep, scrub.Message(), {"name": scrub.keep}])
+def test_a_field_that_grew_into_an_object_is_removed(rule: scrub.Rule) -> None:
+    """A newer device may send more under a name that is allowed."""
+    assert PLANTED not in json.dumps(scrub.select([{"output": PLANTED}], rule))
+
+
+def test_a_label_that_is_named_like_a_secret_is_removed() -> None:
+    """Labels are filled into variables."""
+    labels = {"api-token": PLANTED, "role": "till"}
+    expected = {"api-token": REMOVED, "role": "till"}
+    assert scrub.select(labels, bundle_fields.NAMED) == expected

@@ -1,0 +1,205 @@
+"""The allowlist of the support bundle: which fields of each file may go in.
+
+A field that is not listed reads ``[removed]``. List a field only if it can hold neither
+a secret nor anything a container printed; list free text as `MESSAGE`.
+"""
+
+from collections.abc import Mapping
+
+from edge.ctl.output.scrub import (
+    Entries,
+    Message,
+    Rule,
+    keep,
+    keep_keys,
+    keep_origin,
+    keep_program,
+)
+
+MESSAGE = Message()
+NAMED = Entries(keep)
+"""Labels, counters and other mappings from a name to one plain value."""
+
+
+def _fields(kept: str = "", /, **others: Rule) -> Mapping[str, Rule]:
+    """Return the rule for an object: ``kept`` names its plain fields."""
+    return dict.fromkeys(kept.split(), keep) | others
+
+
+PORT = _fields("host container protocol address")
+JOB = _fields("next_at run outcome ended_at took done_at turn")
+IMAGE = _fields(
+    "reference digest tag", platforms=_fields("architecture manifest image_id")
+)
+WORKLOAD = _fields(
+    """name replicas every failover rejoin lease sites user working_folder network
+    devices init stop_signal stop_after takers shm_size groups hostname telemetry
+    aliases calls accepts reload values publish reach needs""",
+    image=IMAGE,
+    disk=IMAGE,
+    require=NAMED,
+    prefer=NAMED,
+    command=keep_program,
+    entrypoint=keep_program,
+    env=keep_keys,
+    secrets=keep_keys,
+    files=keep_keys,
+    ports=PORT,
+    volumes=_fields("source target read_only size"),
+    resources=_fields("memory cpus pids ephemeral_storage"),
+    security=_fields("capabilities privileges seccomp read_only"),
+    health=_fields(
+        "tcp every timeout start_period fail_after",
+        http=keep_origin,
+        command=keep_program,
+    ),
+    tmpfs=_fields("target size mode exec"),
+    ulimits=Entries(_fields("soft hard")),
+    sysctls=NAMED,
+    hosts=NAMED,
+    log=_fields("keep size"),
+    serves=_fields("port protocol"),
+    run=_fields(
+        "at zone spread late called http retries timeout http_private",
+        topic=keep_origin,
+    ),
+    hours=_fields("opens lasts zone"),
+    scale=_fields("max cpu"),
+)
+DEPLOYMENT = _fields(
+    "fleet name version issued_at parent scope fallback set together",
+    workloads=WORKLOAD,
+    rollout=_fields(
+        "strategy group_by healthy_for progress_deadline on_failure order keep_for",
+        waves=_fields("nodes share"),
+        max_unavailable=_fields("count share"),
+        window=_fields("opens lasts zone spread"),
+    ),
+)
+NODE = _fields(
+    """name id site state address last_seen scheduling approved reporting sealed voucher
+    member node_version joined_at schema version device_marks unlimited firewall
+    features""",
+    labels=NAMED,
+    revisions=NAMED,
+    held=NAMED,
+    alarm=MESSAGE,
+    reason=MESSAGE,
+    trouble=MESSAGE,
+    facts=_fields(
+        """architecture memory cpus disk disk_total model serial cameras devices
+        device_marks unlimited firewall""",
+        ports=PORT,
+        trouble=MESSAGE,
+    ),
+)
+REPLICA = _fields(
+    """deployment workload replica revision node site state healthy address since slot
+    term restarts device wanted scale""",
+    reason=MESSAGE,
+    job=JOB,
+)
+ROLLOUT = _fields(
+    """name version fallback strategy phase wave waves since deadline unavailable
+    allowed stranded""",
+    reason=MESSAGE,
+    control=_fields("version action target"),
+    units=_fields(
+        "slot node site wave version wanted state healthy proved bad online",
+        reason=MESSAGE,
+        log=keep_keys,
+    ),
+)
+ALERT = _fields(
+    "id kind began_at ended_at subjects count sites", text=MESSAGE, advice=MESSAGE
+)
+EVENT = _fields(
+    """id seq at kind subject happened_at site node peer deployment slot version term
+    operator dead_after taken_after served_after run outcome attempt code took""",
+    text=MESSAGE,
+    cause=MESSAGE,
+)
+STATUS = _fields(
+    """name device fleet site scheduling ready trust generation pid firewall
+    written_at""",
+    labels=NAMED,
+    refusals=NAMED,
+    hub=MESSAGE,
+    trouble=MESSAGE,
+    replicas=_fields(
+        """slot deployment workload version state term healthy since restarts proved
+        ended""",
+        reason=MESSAGE,
+        job=JOB,
+    ),
+    trials=_fields("slot version healthy_for"),
+    bad=_fields("slot deployment version at", reason=MESSAGE),
+    site_view=_fields(
+        "leaving handed_over",
+        peers=_fields(
+            "name device state for heard path address has_hub", reason=MESSAGE
+        ),
+        slots=_fields(
+            "slot holder mine term lease_left", waits=MESSAGE, homeless=MESSAGE
+        ),
+        switches=Entries(MESSAGE),
+    ),
+)
+PROGRAM = _fields("name package path executable version")
+PODMAN_INFO = _fields(
+    host=_fields(
+        """arch buildahVersion cgroupManager cgroupVersion cgroupControllers cpus
+        databaseBackend eventLogger freeLocks hostname kernel linkmode logDriver memFree
+        memTotal networkBackend os serviceIsRemote swapFree swapTotal uptime variant""",
+        conmon=PROGRAM,
+        ociRuntime=PROGRAM,
+        slirp4netns=PROGRAM,
+        pasta=PROGRAM,
+        networkBackendInfo=_fields("backend package path version", dns=PROGRAM),
+        cpuUtilization=NAMED,
+        distribution=_fields("distribution version codename variant"),
+        idMappings=Entries(_fields("container_id host_id size")),
+        remoteSocket=_fields("path exists"),
+        security=_fields(
+            """apparmorEnabled capabilities rootless seccompEnabled seccompProfilePath
+            selinuxEnabled"""
+        ),
+    ),
+    store=_fields(
+        """configFile graphDriverName graphRoot graphRootAllocated graphRootUsed
+        imageCopyTmpDir runRoot transientStore volumePath""",
+        containerStore=NAMED,
+        imageStore=NAMED,
+        graphStatus=NAMED,
+        graphOptions=keep_keys,
+    ),
+    registries=keep_keys,
+    plugins=_fields("volume network log authorization"),
+    version=_fields("APIVersion Version GoVersion GitCommit BuiltTime Built OsArch Os"),
+)
+DEVICE = _fields(
+    status=STATUS,
+    podman=_fields(
+        info=PODMAN_INFO,
+        containers=_fields("Names Image State ExitCode Created StartedAt ExitedAt"),
+        trouble=MESSAGE,
+    ),
+    tunnels=_fields("node endpoint heard_ago received sent"),
+    events=EVENT,
+)
+FILES: Mapping[str, Rule] = {
+    "edgectl.json": _fields("edgectl python system fleet trust", hub=keep_origin),
+    "doctor.json": _fields("level subject", text=MESSAGE, advice=MESSAGE),
+    "hub.json": _fields(
+        "fleet key version adopted asks_for schema learns_names broker", url=keep_origin
+    ),
+    "nodes.json": NODE,
+    "replicas.json": REPLICA,
+    "deployments.json": Entries(DEPLOYMENT),
+    "rollouts.json": Entries(ROLLOUT),
+    "alerts.json": _fields(alerts=ALERT, ended=ALERT),
+    "events.json": EVENT,
+    "refusals.json": NAMED,
+    "devices.json": Entries(DEVICE),
+}
+"""Name of a file in the bundle → what may go into it."""
