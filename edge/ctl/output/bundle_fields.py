@@ -67,7 +67,7 @@ WORKLOAD = _fields(
     scale=_fields("max cpu"),
 )
 DEPLOYMENT = _fields(
-    "fleet name version issued_at parent scope fallback set together",
+    "type fleet name version issued_at parent scope fallback set together",
     workloads=WORKLOAD,
     rollout=_fields(
         "strategy group_by healthy_for progress_deadline on_failure order keep_for",

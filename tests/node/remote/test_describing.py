@@ -34,7 +34,7 @@ async def test_a_device_without_podman_tells_the_rest(tmp_path):
     place = SimpleNamespace(
         agent=SimpleNamespace(journal=SimpleNamespace(events=deque(events))),
         podman=f"unix://{tmp_path}/podman.sock",
-        status=lambda: {"name": "n1"},
+        status=lambda: {"name": "n1", "bad": [{"version": 2, "log": "output"}]},
         traffic=SimpleNamespace(tunnels=_tunnels),
     )
     body = msgspec.json.encode(Describe(events=2)).decode()
@@ -42,7 +42,7 @@ async def test_a_device_without_podman_tells_the_rest(tmp_path):
     stream = Stream()
     await describing.serve(call, stream)
     told = msgspec.json.decode(stream.said)
-    assert told["status"] == {"name": "n1"}
+    assert told["status"] == {"name": "n1", "bad": [{"version": 2, "log": ""}]}
     assert told["tunnels"] == [{"node": "n2"}]
     assert [each["seq"] for each in told["events"]] == [3, 4]
     assert "cannot reach Podman" in told["podman"]["trouble"]

@@ -3,6 +3,7 @@
 import json
 import re
 
+import msgspec
 import pytest
 from msgspec import inspect
 
@@ -16,6 +17,7 @@ from edge.ctl.output.findings import Finding
 from edge.documents import Deployment
 from edge.model import Failure, ReplicaStatus
 from node.device import journal
+from tests.support import builders
 
 FUTURE = "future"
 
@@ -113,3 +115,9 @@ def test_a_workload_keeps_its_fields_and_their_types() -> None:
         (key, type(value)) for key, value in before.items()
     ]
     assert after["env"] == after["files"] == {"name": scrub.REMOVED}
+
+
+def test_a_deployment_without_secrets_removes_no_word_from_messages() -> None:
+    """Each value that is not listed is also searched for in events."""
+    signed = msgspec.to_builtins({"web": builders.deployment()})
+    assert scrub.removed_values(signed, FILES["deployments.json"]) == ()
