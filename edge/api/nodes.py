@@ -110,6 +110,10 @@ class NodeRow(Struct, frozen=True, kw_only=True, gc=False):
         tuple[str, ...] | None,
         Meta(description="replicas that ran there last and are assigned nowhere now"),
     ] = None
+    features: Annotated[
+        tuple[str, ...],
+        Meta(description="what its edge-node supports beyond its schema number"),
+    ] = ()
 
 
 class Nodes(Struct, frozen=True, kw_only=True):

@@ -62,6 +62,8 @@ class NodeView(msgspec.Struct, frozen=True, kw_only=True):
     """The volumes it has, None if it does not report them."""
     former_slots: tuple[Slot, ...] = ()
     """Replicas that ran here last and are assigned nowhere now."""
+    features: tuple[str, ...] = ()
+    """As in `edge.api.nodes.NodeRow`; only `edgectl` fills it in."""
 
     @property
     def is_known(self) -> bool:

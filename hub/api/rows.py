@@ -105,6 +105,7 @@ def node(view: FleetView, standing: Standing) -> NodeRow:
         version=standing.release,
         volumes=_volumes(standing),
         former_slots=tuple(view.former_slots.get(standing.name, ())),
+        features=schemas.features(report.schemas) if report else (),
     )
 
 

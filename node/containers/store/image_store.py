@@ -67,12 +67,6 @@ class ImageStore:
         self._seen.add(image_id)
         return image_id
 
-    def program(self, image_id: str) -> tuple[list[str], list[str]]:
-        """Return the entrypoint and the command that an image names."""
-        shown = self._api.call(Call("GET", f"/images/{bare(image_id)}/json")).json()
-        config = shown.get("Config") or {}
-        return list(config.get("Entrypoint") or ()), list(config.get("Cmd") or ())
-
     def volume_paths(self, image_id: str) -> tuple[str, ...]:
         """Return the `VOLUME` paths that an image declares; Podman is asked once."""
         if (paths := self._volume_paths.get(image_id)) is None:
