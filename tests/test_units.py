@@ -127,6 +127,20 @@ def test_no_unit_leaves_a_core_dump(unit: Path) -> None:
     assert "\nLimitCORE=0\n" in unit.read_text()
 
 
+@pytest.mark.parametrize(
+    "unit",
+    [*UNITS.values(), *(IMAGE / name for name in HIGHEST_IN_IMAGE)],
+    ids=lambda path: path.name,
+)
+def test_every_unit_makes_run_read_only(unit: Path) -> None:
+    """The exposure score ignores this; `./dev debian-test` tries it under systemd."""
+    text = unit.read_text()
+    assert "\nReadOnlyPaths=/run\n" in text
+    writable = " ".join(re.findall(r"^ReadWritePaths=(.*)", text, re.MULTILINE)).split()
+    protected = Path("/run/systemd/system")
+    assert not any(protected.is_relative_to(path.lstrip("-")) for path in writable)
+
+
 def test_systemd_understands_every_line_of_a_device(tmp_path: Path) -> None:
     """A word it does not know is a warning in a log that nobody reads."""
     folders = (IMAGE, ROOT / "node/systemd")
