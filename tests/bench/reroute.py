@@ -9,6 +9,7 @@ calls by name reach it?
 
 import argparse
 import json
+import shlex
 import sys
 import threading
 import time
@@ -125,7 +126,7 @@ def _called(fleet: Fleet, address: str, turn: int) -> dict[str, int]:
     """Return how calls from a device ended while everything else changed."""
     until, said = fleet.folder / "calling", list[str]()
     until.touch()
-    words = f"{sys.executable} {Path(caller.__file__)} {address} {until}"
+    words = shlex.join((sys.executable, caller.__file__, address, str(until)))
     calling = threading.Thread(target=lambda: said.append(fleet.lab.run("n1", words)))
     calling.start()
     try:
@@ -161,7 +162,8 @@ def _lose(fleet: Fleet, losses: int) -> list[float]:
         others = sorted(addresses.keys() - {has})
         places = " ".join(addresses[each] for each in others)
         script = Path(caller.__file__).with_name("follow.py")
-        words = f"{sys.executable} {script} {row['address']} {PORT} {places}"
+        program = shlex.join((sys.executable, str(script)))
+        words = f"{program} {row['address']} {PORT} {places}"
         said: list[str] = []
         asking = threading.Thread(
             target=lambda w=words, o=others, s=said: s.append(fleet.lab.run(o[0], w))
@@ -182,7 +184,7 @@ def _questions(fleet: Fleet) -> list[float]:
     pid = fleet.lab.run("n1", "podman inspect -f '{{.State.Pid}}' tutti-shop_web_n1_r1")
     script = fleet.folder / "ask.py"
     script.write_text(ASK.format(count=QUESTIONS))
-    words = f"nsenter --net=/proc/{pid}/ns/net {sys.executable} {script}"
+    words = f"nsenter --net=/proc/{pid}/ns/net {shlex.quote(sys.executable)} {script}"
     return [1000 * float(each) for each in fleet.lab.run("n1", words).split()]
 
 

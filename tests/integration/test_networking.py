@@ -1,6 +1,7 @@
 """Containers call each other by name, and nobody else does: a real lab."""
 
 import json
+import shlex
 import socket
 import sys
 import time
@@ -297,7 +298,9 @@ def test_who_slipped_through_is_thrown_out(fleet):
     assert len(own) == 2  # of IPv4 and of IPv6
     with ThreadPoolExecutor(2) as pool:
         place = f"reports/weekly@{near}"
-        commands = [f"{sys.executable} {script} {address}" for address in own]
+        commands = [
+            f"{shlex.quote(sys.executable)} {script} {address}" for address in own
+        ]
         trying = [pool.submit(fleet.inside, near, place, each) for each in commands]
         marks = [script.with_name(f"{script.name}.{address}") for address in own]
         while not all(
@@ -342,7 +345,7 @@ def test_odd_questions_end_no_dns_server(fleet):
     script = fleet.lab.folder / "odd.py"
     script.write_text(ODD)
     place = f"shop/web@{fleet.far}"
-    fleet.inside(fleet.far, place, f"{sys.executable} {script}")
+    fleet.inside(fleet.far, place, f"{shlex.quote(sys.executable)} {script}")
     ask = "timeout 5 busybox nslookup -type=a db.shop.internal || echo none"
     assert "241." in fleet.inside(fleet.far, place, ask)
 
@@ -366,7 +369,7 @@ def test_a_container_starts_behind_its_rules(fleet):
     script = lab.folder / "watching.py"
     script.write_text(WATCHING)
     with ThreadPoolExecutor(1) as pool:
-        watching = pool.submit(lab.run, "n1", f"{sys.executable} {script}")
+        watching = pool.submit(lab.run, "n1", f"{shlex.quote(sys.executable)} {script}")
         time.sleep(1)
         lab.edgectl("deploy", lab.manifest("late", f'{text}every = "*"\n'))
         own = fleet.inside("n1", "late/w@n1", "hostname -I").split()[0]

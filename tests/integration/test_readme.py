@@ -1,6 +1,7 @@
 """The lab of the README, word for word, beside whatever labs this machine has."""
 
 import os
+import shlex
 import subprocess
 from pathlib import Path
 
@@ -24,7 +25,8 @@ def test_the_lab_of_the_readme_can_be_typed_as_it_stands(tmp_path: Path) -> None
     (commands,) = (text for text in found if "lab up" in text)
     (manifest,) = (text for text in found if text.startswith('name = "web"'))
     (tmp_path / "web.toml").write_text(manifest)
-    (tmp_path / "dev").write_text(f'#!/bin/sh\nexec {ROOT / "dev"} "$@"\n')
+    dev = shlex.quote(str(ROOT / "dev"))
+    (tmp_path / "dev").write_text(f'#!/bin/sh\nexec {dev} "$@"\n')
     (tmp_path / "dev").chmod(0o755)
     homes = ("EDGE_HOME", "XDG_STATE_HOME")
     done = subprocess.run(

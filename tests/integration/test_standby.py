@@ -3,6 +3,7 @@
 import os
 import pty
 import select
+import shlex
 import signal
 import socket
 import subprocess
@@ -66,7 +67,7 @@ def test_a_command_ends_as_it_would_without(home):
 
 def test_a_closed_stream_begins_anew(home):
     """A job of cron may have none."""
-    command = f"exec {sys.executable} -c '{LOADED}' ps 2>&-"
+    command = f"exec {shlex.quote(sys.executable)} -c '{LOADED}' ps 2>&-"
     shell = ["sh", "-c", command]
     done = subprocess.run(shell, check=False, capture_output=True, text=True)
     assert (done.returncode, done.stdout) == (0, ANEW)

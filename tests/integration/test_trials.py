@@ -4,6 +4,7 @@ One lab for the module. Each test releases a version of its own, and leaves the 
 well at a good one.
 """
 
+import shlex
 import sqlite3
 import sys
 import time
@@ -178,7 +179,7 @@ def answering(lab: Lab, container: str, which: str) -> "Future[float]":
     address = lab.run("n1", f"podman inspect --format {form} {container}")
     script = lab.folder / "answers.py"
     script.write_text(ANSWERS)
-    words = f"{sys.executable} {script} {address} {which}"
+    words = f"{shlex.quote(sys.executable)} {script} {address} {which}"
     pool = ThreadPoolExecutor(max_workers=1)
     found = pool.submit(lambda: float(lab.run("n1", words)))
     pool.shutdown(wait=False)

@@ -9,6 +9,7 @@ hub and broker can be cut, killed and booted apart.
 import io
 import json
 import os
+import shlex
 import socket
 import subprocess
 import sys
@@ -350,17 +351,16 @@ class LabFleet:
     def _write_scripts(self) -> None:
         broker = BROKER_SCRIPT.format(namespace=self.lab.broker.namespace_path)
         files.write(self._broker_script, broker.encode(), mode=EXECUTABLE)
+        root, python = shlex.quote(str(ROOT)), shlex.quote(sys.executable)
         for hub in self.lab.all_of(HUB):
-            script = HUB_SCRIPT.format(
-                root=ROOT, python=sys.executable, state=hub.state
-            )
+            script = HUB_SCRIPT.format(root=root, python=python, state=hub.state)
             self._write(hub, HUB_PROGRAM, script)
         for node in self.lab.nodes:
             command = " ".join(podman.command(node))
             script = PODMAN_SCRIPT.format(command=command)
             self._write(node, "podman", script)
             script = NODE_SCRIPT.format(
-                root=ROOT, python=sys.executable, state=node.state, run=_run_of(node)
+                root=root, python=python, state=node.state, run=_run_of(node)
             )
             self._write(node, NODE_PROGRAM, script)
 
