@@ -81,6 +81,13 @@ class Root:
         place = f"/proc/{self.pid}/root{self.path}{target}"
         subprocess.run(["cp", "-r", source, place], check=True)
 
+    def mount(self, source: Path, target: str) -> None:
+        """Show a folder of this machine in it, read-only."""
+        self.run("mkdir", "-p", target)
+        enter = ("nsenter", "--target", str(self.pid), "--mount")
+        bind = ("mount", "--bind", "-o", "ro", source, f"{self.path}{target}")
+        subprocess.run([*enter, *bind], check=True)
+
     def changed(self) -> set[str]:
         """Return the files of the system that are other than this machine's."""
         enter = ("nsenter", "--target", str(self.pid), "--mount")
@@ -119,7 +126,12 @@ def bare_root(folder: Path, install: Callable[[Root], None]) -> Iterator[Root]:
 
 def link_checkout(root: Root) -> None:
     """Put this checkout where a unit could start it, in /opt/tutti."""
-    paths = f"{ROOT}\n{sysconfig.get_path('purelib')}\n"
+    # Mounted, as the checkout may be under /tmp or on a file system of its own: the
+    # overlay shows neither.
+    mounts = {"/opt/checkout": ROOT, "/opt/libraries": sysconfig.get_path("purelib")}
+    for target, source in mounts.items():
+        root.mount(Path(source), target)
+    paths = "".join(f"{target}\n" for target in mounts)
     root.write("/opt/tutti/lib/python3.11/site-packages/tutti.pth", paths)
     root.write("/opt/tutti/pyvenv.cfg", "home = /usr/bin\n")
     root.run("mkdir", "/opt/tutti/bin")

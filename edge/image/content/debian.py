@@ -6,6 +6,7 @@ the machine lets users have namespaces.
 """
 
 import hashlib
+import shlex
 from collections.abc import Callable
 from pathlib import Path
 
@@ -79,14 +80,19 @@ def command(of: Recipe, wishes: Wishes, folder: Path) -> list[str]:
         f"--components={components}",
         f"--include={','.join(recipe.packages(of, wishes))}",
         *(f"--dpkgopt={each}" for each in recipe.excludes(of)),
-        f'--essential-hook={hooks / "essential"} "$1"',
-        f"--customize-hook=sync-in {folder / 'payload'} /",
-        f'--customize-hook={hooks / "customize"} "$1"',
-        f"--customize-hook=copy-out /{OUT} {folder}",
+        f'--essential-hook={_quoted(hooks / "essential")} "$1"',
+        f"--customize-hook=sync-in {_quoted(folder / 'payload')} /",
+        f'--customize-hook={_quoted(hooks / "customize")} "$1"',
+        f"--customize-hook=copy-out /{OUT} {_quoted(folder)}",
         f'--customize-hook=rm -rf "$1"/{OUT}',
         of.suite,
         str(folder / "root.tar"),
     ]
+
+
+def _quoted(path: Path) -> str:
+    """Quote a path for a hook, which mmdebstrap splits as a shell does."""
+    return shlex.quote(str(path))
 
 
 def _parts(of: Recipe, folder: Path, report: Report) -> Parts:
