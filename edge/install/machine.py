@@ -8,7 +8,9 @@ import shutil
 import stat
 import subprocess
 import sys
-from collections.abc import Iterable, Mapping
+import time
+from collections.abc import Iterable, Iterator, Mapping
+from contextlib import contextmanager
 from pathlib import Path
 from typing import TextIO, assert_never
 
@@ -43,6 +45,7 @@ STARTED = frozenset({"active", "activating", "reloading"})
 HALF = frozenset({"half-installed", "unpacked", "half-configured"})
 """States of a package whose installation was interrupted."""
 SAID_MAX = 400
+SERVICE_TIMEOUT = 60  # seconds
 
 
 def need_root(verb: str) -> None:
@@ -233,13 +236,53 @@ def do(*argv: str, is_shown: bool = False) -> str:
     return done.stdout or ""
 
 
-def _call(*argv: str, shown: TextIO | None = None) -> subprocess.CompletedProcess[str]:
-    environment = {
+@contextmanager
+def podman_service(socket: Path) -> Iterator[str]:
+    """Run a private Podman API service and yield its URL; raise `ConfigError`.
+
+    podman.socket may not be running yet, or systemd may not be running at all.
+    """
+    url, log = f"unix://{socket}", socket.with_suffix(".stderr")
+    # The idle timeout ends the service if this process is killed.
+    argv = ("podman", "system", "service", f"--time={SERVICE_TIMEOUT}", url)
+    try:
+        with log.open("wb") as output:
+            service = subprocess.Popen(
+                argv,
+                stdin=subprocess.DEVNULL,
+                stdout=output,
+                stderr=output,
+                env=_environment(),
+            )
+    except OSError as error:
+        raise ConfigError(f"cannot run podman: {error.strerror}") from error
+    try:
+        deadline = time.monotonic() + SERVICE_TIMEOUT
+        while not socket.exists():
+            if service.poll() is not None or time.monotonic() > deadline:
+                why = " ".join(log.read_text(errors="replace").split())[-SAID_MAX:]
+                raise ConfigError(f"cannot start Podman's service: {why or 'timeout'}")
+            time.sleep(0.05)
+        yield url
+    finally:
+        service.terminate()
+        try:
+            service.wait(SERVICE_TIMEOUT)
+        except subprocess.TimeoutExpired:
+            service.kill()
+            service.wait()
+
+
+def _environment() -> dict[str, str]:
+    return {
         **{key: value for key, value in os.environ.items() if key.endswith("_proxy")},
         "PATH": PATH,
         "LC_ALL": "C.UTF-8",
         "DEBIAN_FRONTEND": "noninteractive",
     }
+
+
+def _call(*argv: str, shown: TextIO | None = None) -> subprocess.CompletedProcess[str]:
     try:
         return subprocess.run(
             argv,
@@ -249,7 +292,7 @@ def _call(*argv: str, shown: TextIO | None = None) -> subprocess.CompletedProces
             stderr=shown or subprocess.PIPE,
             text=True,
             errors="replace",
-            env=environment,
+            env=_environment(),
         )
     except OSError as error:
         problem = f"cannot run {argv[0]}: {error.strerror}"

@@ -1,12 +1,10 @@
 """`edge-node install` and `uninstall`: a machine becomes a device, and is one no more.
 
-What a device needs is data for `edge.install.steps`. Before the daemon starts, Podman
-has to start a container here: one made of this machine's own /usr, so that it takes
-neither an image nor a registry.
+What a device needs is data for `edge.install.steps`. Before the daemon starts, a test
+container has to pass `node.boot.selftest`.
 """
 
 import shutil
-import tempfile
 import time
 from collections.abc import Mapping
 from pathlib import Path
@@ -15,13 +13,13 @@ from msgspec import Struct, field
 
 from edge import files, joinfile
 from edge.errors import ConfigError, Unreachable
-from edge.install import hook, machine, packages, run, steps
+from edge.install import apparmor, hook, machine, packages, run, steps
 from edge.install.steps import File, Needs, Remove, Start
 from edge.legible import decoded
 from edge.services import firewalls
 from edge.settings import FILE_MAX, changed
+from node.boot import selftest
 from node.containers.container_spec import FLEET_LABEL
-from node.containers.network import cable
 from node.device import device as devices
 from node.device import nft
 from node.settings import DEFAULT_FILE, Settings
@@ -31,6 +29,7 @@ JOIN = "/etc/tutti/join.toml"
 """Where the unit looks for the join file."""
 UNITS = Path(__file__).parents[1] / "systemd"
 TRIAL = "see that Podman can start a container"
+RELOAD = "reload Podman's AppArmor profile; containers keep running"
 JOINS_WITHIN, LOOK_EVERY = 60.0, 0.5
 """Seconds that a person waits for a device to join; it goes on trying after that."""
 
@@ -61,12 +60,17 @@ def install(wish: Setup) -> int:
     before = [each for each in left if each not in starts]
     if wish.join is not None and wish.join.is_file() and str(wish.join) != JOIN:
         before.append(Remove(str(wish.join.absolute())))  # it is a key, and was copied
+    # On every run: an earlier one may have ended between writing the rules and this.
+    reload = (RELOAD,) if apparmor.loaded_podman_profiles() else ()
     if wish.is_dry:
-        run.show((*before, TRIAL, *starts), as_json=wish.is_json)
+        run.show((*before, *reload, TRIAL, *starts), as_json=wish.is_json)
         return 0
     run.carry_out(before, is_sure=wish.is_sure)
+    if reload:
+        run.tell(RELOAD)
+        selftest.reload_profiles()
     run.tell(TRIAL)
-    try_podman()
+    selftest.check_container()
     if wall := firewalls.in_the_way(nft.rules()):
         run.tell(f"{firewalls.told(wall)}; to let them pass: {firewalls.cure(wall)}")
     run.carry_out(starts, is_sure=True)
@@ -117,7 +121,7 @@ def _needs(join: str, more: tuple[File, ...] = ()) -> Needs:
     secret = (File(path=JOIN, text=join, mode=0o600),) if join else ()
     return Needs(
         packages=packages.DEVICE,
-        files=(packages.PODMAN, called, *more, *secret),
+        files=(packages.PODMAN, apparmor.RULES, called, *more, *secret),
         units=tuple(
             File(
                 path=str(path.relative_to(UNITS)),
@@ -129,30 +133,6 @@ def _needs(join: str, more: tuple[File, ...] = ()) -> Needs:
         starts=("edge-guard.service", UNIT),
         shared=("podman.socket",),
     )
-
-
-def try_podman() -> None:
-    """Start a container with a network, and remove it; raise `ConfigError`."""
-    with tempfile.TemporaryDirectory(prefix="tutti-trial-", dir="/run") as folder:
-        for name in ("bin", "lib", "lib32", "lib64", "libx32", "sbin"):
-            if Path("/", name).is_symlink():
-                Path(folder, name).symlink_to(Path("/", name).readlink())
-        for name in ("dev", "etc", "proc", "sys", "tmp", "usr"):
-            Path(folder, name).mkdir()
-        # Podman's own limit on processes ends it where the kernel counts none.
-        options = ("--rm", "--security-opt", "label=disable", "--pids-limit", "0")
-        address = f"{cable.ADDRESS_LABEL}={cable.SUBNET}{cable.TRIAL}"
-        network = ("--network", "none", "--annotation", address)
-        try:
-            machine.do(
-                *("podman", "run", *options, *network, "--log-driver", "none"),
-                *("--volume", "/usr:/usr:ro"),
-                *("--rootfs", folder, "/usr/bin/test", "-e", "/sys/class/net/eth0"),
-            )
-        except ConfigError as error:
-            problem = f"cannot start a container on this machine: {error}"
-            advice = "mend that, then run `edge-node install` again"
-            raise ConfigError(f"{problem}; {advice}") from error
 
 
 def _joined(wish: Setup) -> str:

@@ -5,11 +5,14 @@ systemctl.
 """
 
 import json
+import signal
+import socket
 from collections.abc import Iterator
 
 import pytest
 
 from edge import joinfile
+from edge.install import apparmor
 from tests.edge.test_joinfile import a_join
 from tests.support.bare_root import Root, bare_root, link_checkout
 
@@ -90,6 +93,8 @@ def test_a_machine_becomes_a_device(root: Root) -> None:
     assert root.run("stat", "-c", "%a", "/etc/tutti/join.toml") == "600\n"
     assert root.run("cat", "/etc/tutti/node.toml") == 'name = "till-1"\n'
     root.run("test", "!", "-e", JOIN)
+    assert root.run("cat", apparmor.RULES.path) == apparmor.RULES.text
+    assert root.run("podman", "ps", "--all", "--quiet") == ""
     assert "write" not in node(root, "install", "--join", JOIN)
 
 
@@ -117,6 +122,30 @@ def test_a_podman_that_starts_nothing_stops_it(root: Root) -> None:
     said = node(root, "install", code=1)
     assert "cannot start a container on this machine" in said
     root.run("rm", path)
+
+
+@pytest.mark.parametrize(
+    ("call", "value", "problem"),
+    [
+        ("kill", signal.SIGTERM, "cannot signal"),
+        ("socket", socket.SOCK_DGRAM, "cannot open a socket"),
+    ],
+)
+def test_a_container_that_cannot_work_stops_it(
+    root: Root, call: str, value: int, problem: str
+) -> None:
+    """Seccomp denies the call here; `./dev debian-test` has the real AppArmor."""
+    second_argument = {"index": 1, "value": value, "op": "SCMP_CMP_EQ"}
+    rule = {"names": [call], "action": "SCMP_ACT_ERRNO", "args": [second_argument]}
+    profile = {"defaultAction": "SCMP_ACT_ALLOW", "syscalls": [rule]}
+    root.write("/run/seccomp.json", json.dumps(profile))
+    path = "/etc/containers/containers.conf.d/99-seccomp.conf"
+    root.write(path, '[containers]\nseccomp_profile = "/run/seccomp.json"\n')
+    try:
+        assert problem in node(root, "install", code=1)
+    finally:
+        root.run("rm", path)
+    assert root.run("podman", "ps", "--all", "--quiet") == ""
 
 
 def test_a_device_is_one_no_more(root: Root) -> None:

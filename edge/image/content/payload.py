@@ -13,7 +13,7 @@ from edge.errors import ImageError
 from edge.image.content import tools, wheels
 from edge.image.content.parts import Wishes
 from edge.image.content.recipe import Recipe
-from edge.install import hook
+from edge.install import apparmor, hook
 
 FALLBACK_EPOCH = 1_735_689_600
 """2025-01-01: for a source without history, so that it builds the same twice."""
@@ -63,6 +63,10 @@ def furnish(source: Path, common: Path, payload: Path) -> None:
     change, and the unit would never start.
     """
     shutil.copytree(common / "tree", payload, symlinks=True)
+    # Has no effect unless a recipe adds the package apparmor.
+    rules = payload / apparmor.RULES.path[1:]
+    rules.parent.mkdir(parents=True, exist_ok=True)
+    rules.write_text(apparmor.RULES.text)
     shutil.copytree(source / "node" / "systemd", payload / UNITS, dirs_exist_ok=True)
     for unit in filter(Path.is_file, (payload / UNITS).rglob("*")):
         for wanted in CONFIGURATION.findall(unit.read_text()):

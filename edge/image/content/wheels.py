@@ -9,6 +9,7 @@ import shutil
 import sys
 import tempfile
 import zipfile
+from importlib import metadata
 from pathlib import Path
 
 from edge.errors import ImageError
@@ -28,12 +29,12 @@ OURS = ("edge", "hub", "netmesh", "node", "tutti_edge-*.dist-info")
 DATA = ".data/"
 """What a wheel has for other places than Python's packages: documentation."""
 SCRIPT = """\
-#!/opt/tutti/bin/python
+#!{home}/bin/python
 import sys
 
-from node.cli import main
+from {module} import {function}
 
-sys.exit(main())
+sys.exit({function}())
 """
 SETTINGS = f"""\
 home = /usr/bin
@@ -58,9 +59,27 @@ def install(source: Path, lock: Path, architecture: Architecture, root: Path) ->
     (home / "pyvenv.cfg").write_text(SETTINGS)
     (home / "bin").mkdir()
     (home / "bin" / "python").symlink_to(f"/usr/bin/python{PYTHON}")
-    script = home / "bin" / "edge-node"
-    script.write_text(SCRIPT)
-    script.chmod(0o755)
+    write_script(home / "bin" / "edge-node", f"/{HOME}", target)
+
+
+def write_script(script: Path, home: str, site: Path) -> None:
+    """Write a command that calls its entry point in pyproject.toml, as pip would.
+
+    ``site`` has our installed wheel; ``home`` is the environment's path on the target.
+
+    Raises:
+        ImageError: the wheel has no entry point of that name.
+    """
+    for ours in metadata.distributions(name="tutti-edge", path=[str(site)]):
+        for entry in ours.entry_points.select(
+            group="console_scripts", name=script.name
+        ):
+            text = SCRIPT.format(home=home, module=entry.module, function=entry.attr)
+            script.write_text(text)
+            script.chmod(0o755)
+            return
+    problem = f"cannot find the entry point of {script.name} in {site}"
+    raise ImageError(f"{problem}; reinstall tutti-edge, or build from a clone")
 
 
 def fetch(lock: Path, architecture: Architecture, python: str, target: Path) -> None:

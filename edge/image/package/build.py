@@ -22,19 +22,11 @@ from edge.image.content import payload, tools, wheels
 from edge.image.content.parts import Architecture
 from edge.image.package import debian, locks
 from edge.image.package.debian import EDGECTL, HUB, NODE, PYTHONS, Package
-from edge.install import hook, packages, steps
+from edge.install import apparmor, hook, packages, steps
 
 SOURCE = Path(__file__).parents[3]
 SITE = "lib/python3/site-packages"
 SETTINGS = "home = /usr/bin\ninclude-system-site-packages = false\n"
-SCRIPT = """\
-#!{home}/bin/python
-import sys
-
-from {module} import main
-
-sys.exit(main())
-"""
 HANDED_OUT = "share/packages"
 """Where hub and edgectl look for the packages of devices, or their digests."""
 SUMS = "SHA256SUMS"
@@ -129,13 +121,16 @@ def _environment(
         shutil.rmtree(fetched)
         (home / "lib" / f"python{python}").symlink_to("python3")
     lock.unlink()
-    wheels.unpack(ours, site, package.without)
+    add_program(package, ours, home)
+
+
+def add_program(package: Package, ours: Path, home: Path) -> None:
+    """Put in our wheel, the link to Python, and the package's command."""
+    wheels.unpack(ours, home / SITE, package.without)
     (home / "pyvenv.cfg").write_text(SETTINGS)
     (home / "bin").mkdir()
     (home / "bin" / "python").symlink_to("/usr/bin/python3")
-    script = home / "bin" / package.program
-    script.write_text(SCRIPT.format(home=package.home, module=package.module))
-    script.chmod(0o755)
+    wheels.write_script(home / "bin" / package.program, package.home, home / SITE)
 
 
 def add_system(package: Package, root: Path) -> None:
@@ -143,16 +138,17 @@ def add_system(package: Package, root: Path) -> None:
     (root / "usr" / "bin").mkdir()
     link = root / "usr" / "bin" / package.program
     link.symlink_to(f"../lib/{package.name}/bin/{package.program}")
-    units = SOURCE / package.module.partition(".")[0] / "systemd"
+    units = SOURCE / package.source / "systemd"
     for unit in units.rglob("*") if package.units else ():
         if unit.is_file():
             path = root / steps.PACKAGED[1:] / unit.relative_to(units)
             path.parent.mkdir(parents=True, exist_ok=True)
             path.write_text(steps.placed(unit.read_text(), package.home))
     if package is NODE:
-        path = root / packages.PODMAN.path[1:]
-        path.parent.mkdir(parents=True)
-        path.write_text(packages.PODMAN.text)
+        for file in (packages.PODMAN, apparmor.RULES):
+            path = root / file.path[1:]
+            path.parent.mkdir(parents=True)
+            path.write_text(file.text)
         path = root / hook.FOLDER[1:] / hook.NAME
         path.parent.mkdir(parents=True)
         path.write_text(hook.definition(f"{package.home}/{SITE}"))
@@ -171,7 +167,8 @@ def add_system(package: Package, root: Path) -> None:
 def add_control(package: Package, root: Path, control: str) -> None:
     """Put in what dpkg reads: fields, scripts, and which files are settings."""
     files = {"control": control, **debian.scripts(package)}
-    settings = [f"/{path.relative_to(root)}" for path in root.glob("etc/**/*.conf")]
+    in_etc = sorted(filter(Path.is_file, root.glob("etc/**/*")))
+    settings = [f"/{path.relative_to(root)}" for path in in_etc]
     if settings:
         files["conffiles"] = "".join(f"{each}\n" for each in settings)
     (root / "DEBIAN").mkdir()

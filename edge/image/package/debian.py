@@ -22,15 +22,17 @@ NOT_TOOLS = ("edge/ctl/", "edge/lab/", "edge/sim/", "edge/image/")
 class Package:
     """One package: the program in it, and what that needs.
 
-    ``module`` has its `main`; ``extra`` is what it is called in pyproject.toml;
+    ``program`` and ``extra`` are names in pyproject.toml; ``source`` is the Python
+    package whose systemd folder has its units;
     ``without`` are the parts of ours that it never imports;
     ``depends`` are Debian's packages besides Python; ``units`` run again after an
     upgrade. ``purged`` is what `purge` removes, and the shell command before that.
+    ``after_upgrade`` is a module that runs after each installation on a booted system.
     """
 
     name: str
     program: str
-    module: str
+    source: str
     extra: str
     about: str
     without: tuple[str, ...] = ()
@@ -38,6 +40,7 @@ class Package:
     units: tuple[str, ...] = ()
     purged: tuple[str, ...] = ()
     purge_first: str = ""
+    after_upgrade: str = ""
 
     @property
     def home(self) -> str:
@@ -48,7 +51,7 @@ class Package:
 NODE = Package(
     name="tutti-node",
     program="edge-node",
-    module="node.cli",
+    source="node",
     extra="node",
     about="runs the containers that were signed for this device",
     without=("hub/", *NOT_TOOLS),
@@ -59,11 +62,12 @@ NODE = Package(
         *("/etc/tutti/join.toml", "/etc/tutti/node.toml"),
     ),
     purge_first="podman ps -aq --filter label=tutti.fleet | xargs -r podman rm -f",
+    after_upgrade="node.boot.selftest",
 )
 HUB = Package(
     name="tutti-hub",
     program="edge-hub",
-    module="hub.cli",
+    source="hub",
     extra="hub,postgres",
     about="decides which device of a fleet runs what was signed",
     without=("node/", *NOT_TOOLS),
@@ -74,7 +78,7 @@ HUB = Package(
 EDGECTL = Package(
     name="tutti-edgectl",
     program="edgectl",
-    module="edge.ctl.main",
+    source="edge",
     extra="cli",
     about="signs what a fleet runs, and shows how it does",
 )
@@ -117,10 +121,13 @@ def _configured(package: Package) -> str:
     compile_all = (
         f"{package.home}/bin/python -m compileall -q {package.home}/lib/python3"
     )
+    # It prints its own warning. A failure must not keep the old daemon running.
+    module = package.after_upgrade
+    check = f"    {package.home}/bin/python -Pm {module} || true\n" if module else ""
     return (
         f'[ "$1" = configure ] || exit 0\n{compile_all} >/dev/null || true\n'
         "if [ -d /run/systemd/system ]; then\n"
-        f"    systemctl daemon-reload\n{again}fi\n"
+        f"    systemctl daemon-reload\n{check}{again}fi\n"
     )
 
 

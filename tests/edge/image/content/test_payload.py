@@ -7,6 +7,7 @@ import pytest
 
 from edge.image.content import payload as payloads
 from edge.image.content.parts import Wishes
+from edge.install import apparmor
 
 SOURCE = Path(__file__).parents[4]
 OURS = SOURCE / "firmware-images"
@@ -73,6 +74,13 @@ def test_a_read_only_root_has_the_folders_of_every_unit(tmp_path):
     assert ("edge-node.service", "/etc/tutti") in wanted
     fixed = {each for each in wanted if not each[1].startswith(WRITABLE)}
     assert {each for each in fixed if not (root / each[1][1:]).is_dir()} == set()
+
+
+def test_an_image_has_the_apparmor_rules(tmp_path):
+    """Its /etc is read-only, and `edge-node install` never runs there."""
+    payloads.furnish(SOURCE, OURS / "common", tmp_path / "root")
+    rules = tmp_path / "root" / apparmor.RULES.path[1:]
+    assert rules.read_text() == apparmor.RULES.text
 
 
 def folders(unit: Path) -> Iterator[str]:

@@ -1,13 +1,19 @@
 """A package without its Python, which takes minutes and a network to fetch."""
 
+import os
+import socket
 import subprocess
+import sys
 from pathlib import Path
 
 import pytest
 
+from edge import __version__
+from edge.ctl.standby import client
+from edge.image.content import wheels
 from edge.image.package import build, debian
-from edge.image.package.debian import HUB, NODE
-from edge.install import packages, steps
+from edge.image.package.debian import EDGECTL, HUB, NODE
+from edge.install import apparmor, packages, steps
 from edge.install.steps import File, Needs, Present
 
 
@@ -27,7 +33,7 @@ def installed(request, tmp_path) -> tuple[debian.Package, Path]:
 def test_units_start_the_program_of_the_package(installed):
     """So that `install` needs to copy none, and an upgrade brings new ones."""
     package, root = installed
-    folder = build.SOURCE / package.module.partition(".")[0] / "systemd"
+    folder = build.SOURCE / package.source / "systemd"
     for unit in package.units:
         text = (root / steps.PACKAGED[1:] / unit).read_text()
         assert f"ExecStart={package.home}/bin/{package.program}" in text
@@ -52,8 +58,54 @@ def test_settings_of_the_machine_s_owner_survive_an_upgrade(installed):
     """Dpkg asks before it replaces a conffile."""
     package, root = installed
     listed = root / "DEBIAN" / "conffiles"
-    expected = f"{packages.PODMAN.path}\n" if package is NODE else ""
+    paths = (apparmor.RULES.path, packages.PODMAN.path) if package is NODE else ()
+    expected = "".join(f"{path}\n" for path in paths)
     assert (listed.read_text() if listed.exists() else "") == expected
+
+
+@pytest.fixture(scope="module")
+def wheel(tmp_path_factory) -> Path:
+    """Return the wheel of this checkout."""
+    return wheels.build(build.SOURCE, tmp_path_factory.mktemp("wheel"))
+
+
+def start(package, wheel, home, *words) -> subprocess.Popen[str]:
+    """Run a package's built command on its own modules and our libraries."""
+    build.add_program(package, wheel, home)
+    return subprocess.Popen(
+        [sys.executable, home / "bin" / package.program, *words],
+        env={**os.environ, "PYTHONPATH": str(home / build.SITE), "EDGE_HOME": "."},
+        cwd=home,
+        stdin=subprocess.DEVNULL,
+        stdout=subprocess.PIPE,
+        text=True,
+        start_new_session=True,
+    )
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("package", [NODE, HUB, EDGECTL], ids=lambda each: each.name)
+def test_the_built_command_runs(package, wheel, tmp_path):
+    """Each package lacks some modules, but none that its entry point imports."""
+    with start(package, wheel, tmp_path, "--version") as command:
+        assert __version__ in command.stdout.read()
+    assert command.returncode == 0
+
+
+@pytest.mark.slow
+def test_the_built_edgectl_uses_the_command_server(wheel, tmp_path, monkeypatch):
+    """Only the entry point of pyproject.toml does, and the benchmarks measure that."""
+    monkeypatch.chdir(tmp_path)  # the path of a socket has a length limit
+    with socket.socket(socket.AF_UNIX) as server:
+        server.bind(client.SOCKET)
+        server.listen()
+        server.settimeout(30)
+        with (
+            start(EDGECTL, wheel, tmp_path, "ps") as command,
+            server.accept()[0] as peer,
+        ):
+            peer.sendall(client.TAKES + bytes([42]))
+            assert command.wait() == 42
 
 
 def test_sums_are_what_sha256sum_reads(tmp_path):

@@ -1,0 +1,38 @@
+"""AppArmor rules that let the processes of one container signal each other.
+
+With `no_new_privileges`, crun 1.14 and later stacks the container's profile on its own:
+the label is ``containers-default-VERSION//&crun``. Podman's profile allows signals and
+ptrace only to its plain name, so the init process cannot forward SIGTERM. That profile
+includes ``abstractions/base``, whose drop-in directory takes the missing rules.
+"""
+
+from pathlib import Path
+
+from edge.install.steps import File
+
+RULES = File(
+    path="/etc/apparmor.d/abstractions/base.d/tutti",
+    text="""\
+# Installed by Tutti. With no-new-privileges, crun stacks a container's profile on its
+# own. Give the stacked label what Podman's profile gives to its plain name, or no
+# process in a container can signal or inspect another, and every stop ends in SIGKILL.
+signal peer=@{profile_name}//&crun,
+ptrace (read, trace) peer=@{profile_name}//&crun,
+""",
+)
+PROFILES = Path("/sys/kernel/security/apparmor/profiles")
+"""The kernel's list of loaded profiles, one ``NAME (MODE)`` per line."""
+PODMAN_PREFIX = "containers-default-"
+
+
+def loaded_podman_profiles(listing: Path = PROFILES) -> tuple[str, ...]:
+    """Return the names of Podman's loaded profiles; none without AppArmor or root.
+
+    There are several after a Podman upgrade: a container keeps its original profile.
+    """
+    try:
+        lines = listing.read_text(encoding="utf-8", errors="replace").splitlines()
+    except OSError:
+        return ()
+    names = (line.rpartition(" (")[0] for line in lines)
+    return tuple(sorted(name for name in names if name.startswith(PODMAN_PREFIX)))
