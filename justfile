@@ -108,7 +108,13 @@ image-smoke *ARGS:
 
 # two devices from one image: power cuts, no hub, damaged disks, idle minutes
 image-test *ARGS:
-    {{ root }} pytest -p no:cacheprovider -s -x {{ ARGS }} tests/firmware
+    {{ root }} pytest -p no:cacheprovider -s -x {{ ARGS }} tests/firmware \
+        --ignore=tests/firmware/test_debian.py
+
+# the device package on booted Debian 12 and 13 with AppArmor: `./dev debian-test -k trixie`
+debian-test *ARGS:
+    {{ root }} env TUTTI_PACKAGE="${TUTTI_PACKAGE-}" TUTTI_TEST_CACHE="${TUTTI_TEST_CACHE-}" \
+        pytest -p no:cacheprovider -s -v {{ ARGS }} tests/firmware/test_debian.py
 
 # the arm64 image, built and booted by emulation: by hand, about 20 minutes
 image-test-arm64 *ARGS: _emulation

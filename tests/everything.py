@@ -29,6 +29,7 @@ PARTS = {
         "interop",
         "chaos 600",
         "rounds 50",
+        "debian-test",
         "image-test",
         "image-test-arm64",
     ),

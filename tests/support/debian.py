@@ -4,7 +4,11 @@ They boot Debian's own kernel. Everything that apt will be asked for is in its c
 that no mirror is needed, and none is measured.
 """
 
+import fcntl
+import hashlib
+import os
 import shlex
+import shutil
 import subprocess
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -25,6 +29,9 @@ NETWORK = "[Match]\nName=e*\n[Network]\nDHCP=yes\n"
 KERNEL = "root=/dev/vda rw console=ttyS0 quiet"
 SIZE = "4G"
 MEMORY = 1024  # MiB: apt alone takes 200
+CACHE = Path(os.environ.get("TUTTI_TEST_CACHE") or "/var/cache/tutti-tests")
+"""Base disks that outlive a test run. Delete the folder to get Debian's updates."""
+BUILD_TIMEOUT = 3600.0  # seconds
 MAKE = """\
 set -e
 root=$1
@@ -32,6 +39,8 @@ mkdir -p "$root/root/.ssh"
 cp {folder}/key.pub "$root/root/.ssh/authorized_keys"
 printf {network} >"$root/etc/systemd/network/lan.network"
 chroot "$root" systemctl enable -q systemd-networkd
+"""
+DOWNLOAD = """\
 mkdir "$root/var/tmp/wanted"
 cp {files} "$root/var/tmp/wanted"
 chroot "$root" sh -ec 'cd /var/tmp/wanted; for each in ./*.deb {more}; do
@@ -117,6 +126,36 @@ def install(folder: Path, suite: str, packages: Path, *more: str) -> Disk:
     What ours in the folder ``packages`` and Debian's called ``more`` depend on, and
     recommend, is in apt's cache.
     """
+    download = DOWNLOAD.format(
+        files=shlex.join(map(str, packages.glob("*_amd64.deb"))), more=shlex.join(more)
+    )
+    return _bootstrap(folder, suite, SYSTEM, download)
+
+
+def cached(suite: str, *installed: str) -> Disk:
+    """Return a disk with these Debian packages installed, built once in `CACHE`.
+
+    It contains nothing of Tutti, so it stays valid when the code changes.
+    """
+    include = ",".join((SYSTEM, *installed))
+    digest = hashlib.sha256(f"{include}{MAKE}{NETWORK}{SIZE}".encode()).hexdigest()
+    folder = CACHE / f"{suite}-{digest[:12]}"
+    CACHE.mkdir(mode=0o700, parents=True, exist_ok=True)
+    with folder.with_suffix(".lock").open("w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        if not (folder / "complete").exists():
+            # An interrupted mmdebstrap may have left /dev or /proc mounted in there.
+            subprocess.run(("rm", "-rf", "--one-file-system", folder), check=True)
+            folder.mkdir()
+            _bootstrap(folder, suite, include)
+            for path in (folder / "root").iterdir():
+                if path.name != "boot" and path.is_dir() and not path.is_symlink():
+                    shutil.rmtree(path)
+            (folder / "complete").touch()
+    return Disk(folder)
+
+
+def _bootstrap(folder: Path, suite: str, include: str, more_script: str = "") -> Disk:
     made = Disk(folder)
     keygen = ("ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", made.key)
     subprocess.run(keygen, check=True)
@@ -124,15 +163,14 @@ def install(folder: Path, suite: str, packages: Path, *more: str) -> Disk:
     script = MAKE.format(
         folder=shlex.quote(str(folder)),
         network=shlex.quote(NETWORK.replace("\n", "\\n")),
-        files=shlex.join(map(str, packages.glob("*_amd64.deb"))),
-        more=shlex.join(more),
     )
-    hook.write_text(f"#!/bin/sh\n{script}")
+    hook.write_text(f"#!/bin/sh\n{script}{more_script}")
     hook.chmod(0o755)
+    customize = f'--customize-hook={shlex.quote(str(hook))} "$1"'
     tools.call(
         *("mmdebstrap", "--variant=minbase", "--skip=cleanup/apt"),
-        *(f"--include={SYSTEM}", f"--customize-hook={hook}", suite, folder / "root"),
-        within=JOINS_WITHIN,
+        *(f"--include={include}", customize, suite, folder / "root"),
+        within=BUILD_TIMEOUT,
     )
     disk = folder / "disk.img"
     tools.call("mke2fs", "-q", "-t", "ext4", "-d", folder / "root", disk, SIZE)
@@ -155,9 +193,8 @@ def machines(lab: Lab, disk: Disk, *names: str) -> Iterator[tuple[Machine, ...]]
             accelerators=_accelerators(),
             more=disk.boot(name),
         )
-        guest = Guest(
-            disk.folder / "disk.img", disk.folder / name, hardware, cable.enter
-        )
+        folder = lab.folder / f"guest-{name}"
+        guest = Guest(disk.folder / "disk.img", folder, hardware, cable.enter)
         found.append(Machine(name, guest, cable.address, disk.key))
     try:
         for each in found:
