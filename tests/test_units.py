@@ -7,6 +7,8 @@ from pathlib import Path
 
 import pytest
 
+from node.boot import firstboot, hostfiles
+
 ROOT = Path(__file__).parent.parent
 UNITS = {
     "edge-hub.service": ROOT / "hub/systemd/edge-hub.service",
@@ -139,6 +141,20 @@ def test_every_unit_makes_run_read_only(unit: Path) -> None:
     writable = " ".join(re.findall(r"^ReadWritePaths=(.*)", text, re.MULTILINE)).split()
     protected = Path("/run/systemd/system")
     assert not any(protected.is_relative_to(path.lstrip("-")) for path in writable)
+
+
+def test_first_boot_may_write_all_its_files() -> None:
+    """Each is in a directory that is writable for the unit, and exists before it."""
+    unit = (IMAGE / "edge-firstboot.service").read_text()
+    (line,) = re.findall(r"^ReadWritePaths=(.*)", unit, re.MULTILINE)
+    tmpfiles = (IMAGE.parents[1] / "tmpfiles.d/tutti.conf").read_text()
+    assert all(f"d {directory} " in tmpfiles for directory in line.split())
+    names = (
+        *(hostfiles.ETHERNET, hostfiles.TIME, hostfiles.WIFI),
+        *(hostfiles.REGISTRIES, hostfiles.SETTINGS),
+    )
+    for path in (*(Path("/run", name) for name in names), Path("/", firstboot.NOTE)):
+        assert any(path.is_relative_to(directory) for directory in line.split())
 
 
 def test_systemd_understands_every_line_of_a_device(tmp_path: Path) -> None:

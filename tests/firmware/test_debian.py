@@ -194,7 +194,7 @@ def test_a_deployed_container_receives_sigterm_and_exits_with_0(device: Device) 
 
 def test_install_fails_while_signals_are_denied(device: Device) -> None:
     """The test container notices, and the error names the rules."""
-    device.run(f"echo 'deny signal (send) peer=containers-default-**,' >{DENY}")
+    device.run(f"echo 'deny signal set=term peer=containers-default-**,' >{DENY}")
     try:
         output = device.run("edge-node install", code=1)
     finally:

@@ -28,6 +28,11 @@ SYSTEM = "systemd-sysv,linux-image-cloud-amd64,openssh-server,iproute2,udev,dbus
 NETWORK = "[Match]\nName=e*\n[Network]\nDHCP=yes\n"
 KERNEL = "root=/dev/vda rw console=ttyS0 quiet"
 SIZE = "4G"
+PROCESSOR = ("-cpu", "max,cx16=off")
+"""An emulated Debian 13 kernel panicked with corrupt flags right after a cmpxchg16b
+(QEMU 7.2). Debian does not need that instruction."""
+KEEPALIVE = ("-o", "ServerAliveInterval=30", "-o", "ServerAliveCountMax=6")
+"""A command fails after three minutes if its guest has crashed."""
 MEMORY = 1024  # MiB: apt alone takes 200
 CACHE = Path(os.environ.get("TUTTI_TEST_CACHE") or "/var/cache/tutti-tests")
 """Base disks that outlive a test run. Delete the folder to get Debian's updates."""
@@ -112,7 +117,7 @@ class Machine:
     def _ssh(self, line: str, given: bytes) -> subprocess.CompletedProcess[bytes]:
         words = ("ssh", "-q", *SSH, "-o", "ConnectTimeout=10", "-i", str(self.key))
         return subprocess.run(
-            [*words, f"root@{self.address}", line],
+            [*words, *KEEPALIVE, f"root@{self.address}", line],
             input=given,
             stdout=subprocess.PIPE,
             stderr=subprocess.STDOUT,
@@ -191,7 +196,7 @@ def machines(lab: Lab, disk: Disk, *names: str) -> Iterator[tuple[Machine, ...]]
             tap=cable.tap,
             memory=MEMORY,
             accelerators=_accelerators(),
-            more=disk.boot(name),
+            more=(*disk.boot(name), *PROCESSOR),
         )
         folder = lab.folder / f"guest-{name}"
         guest = Guest(disk.folder / "disk.img", folder, hardware, cable.enter)
