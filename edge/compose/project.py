@@ -3,6 +3,7 @@
 import posixpath
 import re
 from collections.abc import Callable, Iterable, Iterator, Mapping
+from errno import EFBIG
 
 import msgspec
 
@@ -148,8 +149,10 @@ def _settings(folder: str, asked: Asked, beside: Beside) -> dict[str, str]:
     name = posixpath.join(folder, SETTINGS)
     try:
         text = legible.decoded(beside.read(name))
-    except OSError:
-        return {}
+    except OSError as error:
+        if error.errno != EFBIG:  # missing, or a folder such as a Python venv
+            return {}
+        raise ManifestError(f"cannot read it: {error.strerror}", file=name) from error
     except ValueError as error:
         raise ManifestError(f"cannot read it: {error}", file=name) from error
     found = variables.read_file(text, name, asked.environment)

@@ -20,7 +20,7 @@ class Beside(Protocol):
     """Reads files by their names, which begin as that of the Compose file does."""
 
     def read(self, name: str) -> bytes:
-        """Return what is in a file; raise `OSError`."""
+        """Return a whole file; raise `OSError`, with `EFBIG` if it is too large."""
 
     def sizes(self, name: str) -> Mapping[str, int] | None:
         """Return the files in a folder, at any depth, with their sizes.

@@ -142,6 +142,7 @@ def read_file(
     each value is taken as it stands.
     """
     found: dict[str, str | None] = {}
+    known = dict(values)
     text = text.replace("\r\n", "\n")
     at = 0
     while at < len(text):
@@ -159,15 +160,13 @@ def read_file(
             line = text.count("\n", 0, match.start()) + 1
             problem = f"cannot read {shown(match['name'])} as a variable"
             raise ManifestError(f"{problem}: write NAME=value", file=file, line=line)
-        if is_raw or said is None:
-            found[match["name"]] = said
-            continue
-        known = {name: value or "" for name, value in found.items()} | dict(values)
+        name = match["name"]
         try:
-            found[match["name"]] = _unquoted(said, known)
+            found[name] = said if is_raw or said is None else _unquoted(said, known)
         except ValueError as error:
             line = text.count("\n", 0, match.start()) + 1
             raise ManifestError(str(error), file=file, line=line) from error
+        known[name] = values.get(name, found[name] or "")
     return found
 
 

@@ -2,6 +2,7 @@
 
 import posixpath
 from collections.abc import Iterator, Mapping
+from errno import EFBIG
 
 from edge import legible
 from edge.compose.document import variables
@@ -74,7 +75,8 @@ def _read(service: ComposeService, at: Spot) -> Mapping[str, str]:
     try:
         content = service.project.beside.read(name)
     except OSError as error:
-        if "required" in fields and not fields["required"].flag():
+        is_optional = "required" in fields and not fields["required"].flag()
+        if is_optional and error.errno != EFBIG:
             return {}
         why = error.strerror or error
         raise fields["path"].error(f"cannot read {name}: {why}") from error

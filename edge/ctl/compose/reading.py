@@ -16,6 +16,7 @@ from edge.compose.shapes import Beside, SecretSource
 from edge.ctl.output import terminal, toml
 from edge.errors import ManifestError
 from edge.manifest import Draft, Manifest
+from edge.model import FILE_MAX
 
 USUAL = ("compose", "docker-compose", "stdin")
 """Begin names that say nothing: Compose then takes that of the folder."""
@@ -69,10 +70,14 @@ def _value(secret: SecretSource, beside: Beside) -> bytes:
     if not secret.file:
         return secret.text.encode()
     try:
-        return beside.read(secret.file)
+        content = beside.read(secret.file)
     except OSError as error:
         why = error.strerror or error
         raise secret.at.error(f"cannot read {secret.file}: {why}") from error
+    if len(content) > FILE_MAX:
+        problem = f"cannot seal {secret.file}: it has {len(content)} bytes"
+        raise secret.at.error(f"{problem}, and a secret holds at most {FILE_MAX}")
+    return content
 
 
 def _told(found: Converted, make: Callable[[], Made]) -> Made:

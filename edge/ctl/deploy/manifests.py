@@ -3,7 +3,7 @@
 import re
 import sys
 from collections.abc import Mapping
-from errno import EACCES, EINVAL
+from errno import EACCES, EFBIG, EINVAL
 from itertools import islice
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -21,13 +21,14 @@ from edge.ctl.home import contexts
 from edge.documents import Node
 from edge.errors import ManifestError
 from edge.manifest import Manifest
-from edge.model import FILE_MAX, Workload
+from edge.model import Workload
 
 if TYPE_CHECKING:
     from edge.compose.project import Converted
 
 SIZE_MAX = 1024 * 1024
-"""Bytes read of a manifest; the parser's own limit is lower and says so."""
+"""Largest file that is read, in bytes; the parsers have lower limits of their own."""
+TOO_LARGE = f"it is larger than {SIZE_MAX} bytes"
 SEEN_MAX = 100
 """Files of a folder that are looked at; so many are no configuration."""
 STDIN = "stdin"
@@ -74,7 +75,9 @@ def is_compose(file: str, text: str) -> bool:
 def _text(path: Path) -> tuple[str, str]:
     """Return the text of a file or of stdin, and its name for errors."""
     if str(path) == "-":
-        content = sys.stdin.buffer.read(SIZE_MAX)
+        content = sys.stdin.buffer.read(SIZE_MAX + 1)
+        if len(content) > SIZE_MAX:
+            raise ManifestError(f"cannot read it: {TOO_LARGE}", file=STDIN)
         return contexts.text(content, STDIN, ManifestError), STDIN
     return contexts.read(path, SIZE_MAX, ManifestError), str(path)
 
@@ -88,9 +91,12 @@ class Beside:
         self._start = start or self._folder
 
     def read(self, name: str) -> bytes:
-        """Return a file, or what is enough to see that it is too long."""
+        """Return a whole file; raise `OSError`, with `EFBIG` if it is too large."""
         with self._inside(name).open("rb") as file:
-            return file.read(FILE_MAX + 1)
+            content = file.read(SIZE_MAX + 1)
+        if len(content) > SIZE_MAX:
+            raise OSError(EFBIG, f"{TOO_LARGE}; shorten it, or put it into an image")
+        return content
 
     def sizes(self, name: str) -> Mapping[str, int] | None:
         """Return the files in a folder with their sizes, at most `SEEN_MAX`."""

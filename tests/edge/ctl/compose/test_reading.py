@@ -96,3 +96,49 @@ def test_a_folder_outside_is_a_volume_that_a_person_fills(folder, capsys):
     (draft,) = manifests.read(path).workloads
     assert [each.source for each in draft.template.volumes] == ["data"]
     assert f"edgectl cp {folder.parent}/data/. " in capsys.readouterr().err
+
+
+ENV = "MODE=production\n"
+SERVICES = "services: {base: {image: a.b/c, environment: {MODE: production}}}\n"
+WEB = "services: {web: {image: a.b/c, %s}}"
+REFERENCES = [
+    ("a.env", ENV, WEB % "env_file: a.env"),
+    ("a.env", ENV, WEB % "env_file: [{path: a.env, required: false}]"),
+    (".env", ENV, WEB % "environment: {MODE: '${MODE:-test}'}"),
+    ("a.yaml", SERVICES, "include: [a.yaml]"),
+    ("a.yaml", SERVICES, WEB % "extends: {file: a.yaml, service: base}"),
+]
+"""A file's name, its last line, and a Compose file that depends on that line."""
+
+
+def padded(last_line, size):
+    """Return a text in which the line follows ``size`` bytes of comments."""
+    return f"#{'.' * 62}\n" * (size // 64) + last_line
+
+
+@pytest.mark.parametrize(("name", "last_line", "text"), REFERENCES)
+def test_a_large_referenced_file_is_read_to_its_end(folder, name, last_line, text):
+    """A file that is cut short loses variables, volumes or whole services."""
+    (folder / name).write_text(padded(last_line, 100_000))
+    (folder / "compose.yaml").write_text(text)
+    (draft,) = manifests.read(folder / "compose.yaml").workloads
+    assert draft.template.env == {"MODE": "production"}
+
+
+@pytest.mark.parametrize(("name", "last_line", "text"), REFERENCES)
+def test_a_file_above_the_limit_is_refused(folder, name, last_line, text):
+    """An optional file may be missing, but it is not skipped for its size."""
+    (folder / name).write_text(padded(last_line, manifests.SIZE_MAX))
+    (folder / "compose.yaml").write_text(text)
+    with pytest.raises(ManifestError, match=f"{name}.*{manifests.SIZE_MAX}"):
+        manifests.read(folder / "compose.yaml")
+
+
+@pytest.mark.parametrize("section", ["configs", "secrets"])
+def test_a_config_or_secret_that_does_not_fit_is_refused(folder, section):
+    """The error names the line, before anything is signed."""
+    (folder / "big").write_text(padded(ENV, 100_000))
+    text = WEB % f"{section}: [a]" + f"\n{section}: {{a: {{file: big}}}}"
+    (folder / "compose.yaml").write_text(text)
+    with pytest.raises(ManifestError, match=r"compose\.yaml:1: .*big"):
+        manifests.read(folder / "compose.yaml")
