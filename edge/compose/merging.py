@@ -55,7 +55,8 @@ def _extended(
 def merged(base: YamlNode, over: YamlNode, key: str = "") -> YamlNode:
     """Return ``over`` on top of ``base``, by the rules for ``key``."""
     if over.tag == "!reset":
-        return ScalarNode(text="", is_plain=True, file=over.file, line=over.line)
+        empty = ScalarNode(text="", is_plain=True, file=over.file, line=over.line)
+        return replace(empty, tag=over.tag)
     if over.tag == "!override" or key in REPLACED:
         return over
     if key in PAIRED:

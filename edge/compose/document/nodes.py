@@ -54,6 +54,8 @@ class ScalarNode(YamlNode, frozen=True, kw_only=True, eq=False):
     text: str
     is_plain: bool = False
     """Whether it stands without quotes, and may be a number, a switch or nothing."""
+    variables: tuple[str, ...] = ()
+    """Names of the variables that were interpolated into it."""
     lacks: tuple[Lack, ...] = ()
     fault: str = ""
     """Why its variables cannot be read."""

@@ -17,6 +17,7 @@ from edge.manifest.scalars import shown
 NESTED_MAX = 20
 NAME = r"[A-Za-z_][A-Za-z0-9_]*"
 _MARK = re.compile(rf"\$(?:\$|(?P<name>{NAME})|(?P<brace>\{{)|)", re.ASCII)
+_REFERENCE = re.compile(rf"\$\$|\$\{{?({NAME})", re.ASCII)
 _ASKED = re.compile(
     rf"(?P<name>{NAME})(?P<rule>:?[-?+])?(?P<word>.*)", re.ASCII | re.DOTALL
 )
@@ -64,7 +65,8 @@ def _scalar(node: ScalarNode, values: Mapping[str, str]) -> ScalarNode:
         text = filled(node.text, values, lacks)
     except _BadMarkError as error:
         return replace(node, fault=str(error))
-    return replace(node, text=text, lacks=tuple(dict.fromkeys(lacks)))
+    names = tuple(name for name in _REFERENCE.findall(node.text) if name)
+    return replace(node, text=text, variables=names, lacks=tuple(dict.fromkeys(lacks)))
 
 
 def filled(

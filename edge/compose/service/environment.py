@@ -19,7 +19,9 @@ def translate(service: ComposeService) -> Iterator[Outcome]:
     unset: dict[str, Spot] = {}
     table = service.fields.get("environment")
     for name, each in pairs(table).items() if table is not None else ():
-        known = service.project.values.get(name) if each.is_empty else _value(each)
+        if each.node.tag == "!reset":
+            continue
+        known = _value(name, each, service.project.values)
         if known is None:
             found.pop(name, None)
             unset[name] = each
@@ -46,14 +48,31 @@ def pairs(at: Spot) -> dict[str, Spot]:
     for each in at.items():
         name, equals, text = each.text().partition("=")
         node = ScalarNode(
-            text=text, is_plain=not equals, file=each.node.file, line=each.node.line
+            text=text,
+            is_plain=not equals,
+            variables=interpolated(each) if equals else (),
+            file=each.node.file,
+            line=each.node.line,
         )
         found[name.strip()] = Spot(node=node, path=each.path)
     return found
 
 
-def _value(at: Spot) -> str:
-    """Return a value; an unquoted True is ``true``, as programs of Docker see it."""
+def interpolated(at: Spot) -> tuple[str, ...]:
+    """Return the names of the variables that were interpolated into a value."""
+    return at.node.variables if isinstance(at.node, ScalarNode) else ()
+
+
+def _value(name: str, at: Spot, values: Mapping[str, str]) -> str | None:
+    """Return a variable's value; an unquoted True is ``true``, as in Docker.
+
+    Only a name written without a value takes one from ``values``. The result of an
+    interpolation is always text, even if it is empty or reads ``null``.
+    """
+    if isinstance(at.node, ScalarNode) and at.node.variables:
+        return at.node.text
+    if at.is_empty:
+        return values.get(name)
     text = at.text()
     is_plain = isinstance(at.node, ScalarNode) and at.node.is_plain
     return text.lower() if is_plain and text in TRUE | FALSE else text

@@ -3,7 +3,7 @@
 import pytest
 
 from edge.errors import ManifestError
-from tests.support.composed import remarks, service
+from tests.support.composed import converted, remarks, service
 
 
 def test_values_are_text_as_written():
@@ -49,3 +49,24 @@ def test_many_names_without_a_value_are_one_line():
     """What else is said of the file has to be seen."""
     told = remarks(f"environment: {[f'V{number}' for number in range(100)]}")
     assert told.endswith("web: V0, V1, V2 and 97 more have no value and are not set")
+
+
+@pytest.mark.parametrize("value", ["", "null", "~", "True", "FALSE"])
+@pytest.mark.parametrize("shell", [{}, {"EDITOR": "the operator's"}])
+def test_an_interpolated_value_is_text(value, shell):
+    """Read as YAML, an empty one would take the value from the operator's shell."""
+    default = f"environment:\n  EDITOR: ${{NOT_SET:-{value}}}"
+    assert service(default, environment=shell)["env"] == {"EDITOR": value}
+    direct = service("environment:\n  EDITOR: $V", environment={**shell, "V": value})
+    assert direct["env"] == {"EDITOR": value}
+
+
+def test_a_reset_variable_is_not_taken_from_the_shell():
+    """`!reset null` removes the variable; it is not a name without a value."""
+    text = """
+services:
+  base: {image: a.b/c, environment: {HOME: /base, A: b}}
+  web: {extends: base, environment: {HOME: !reset null}}
+"""
+    found = converted(text, environment={"HOME": "/home/operator"})
+    assert found.content["workload"]["web"]["env"] == {"A": "b"}
