@@ -8,7 +8,7 @@ from edge import files
 from edge.ctl.apply import applying, promoting, written
 from edge.ctl.apply.folder import read
 from edge.ctl.commands.plan import EXIT_CODE, ended, tested
-from edge.ctl.deploy import delivery
+from edge.ctl.deploy import delivery, takeover
 from edge.ctl.fleet.fleet import open_fleet
 from edge.ctl.hub import paths
 from edge.ctl.options import DEPLOYMENTS, DURATION, Chosen, shared
@@ -55,6 +55,8 @@ def apply(  # noqa: PLR0913 - its options
             delivery.refuse_hopeless(each, allow_unplaced=allow_unplaced)
             advice = "choose with `require` under x-edge"
             delivery.refuse_unchosen(each, is_yes=yes, advice=advice)
+            if warning := takeover.warning(each.before, each.deployment):
+                terminal.tell(warning)
         applying.confirm(change, fleet, is_yes=yes)
         applying.hand_in(opened, change, timeout)
         applying.follow(opened, change.new, timeout, is_patient=allow_unplaced)
