@@ -5,7 +5,7 @@ import time
 
 import click
 
-from edge.ctl.deploy import calls, plan_text
+from edge.ctl.deploy import calls, plan_text, takeover
 from edge.ctl.deploy.drafting import Draft
 from edge.ctl.deploy.plan import Change
 from edge.ctl.fleet.fleet import Fleet
@@ -78,10 +78,12 @@ def confirm(draft: Draft, *, is_yes: bool, is_shown: bool = False) -> None:
             terminal.tell(line)
     else:
         _remark(draft)
+    if replaced := takeover.warning(draft.before, draft.deployment):
+        terminal.tell(replaced)
     if not is_asked:
         return
-    is_weaker = bool(draft.plan.new_weakenings)
-    question = "Deploy it all the same?" if is_weaker else "Deploy it?"
+    is_risky = bool(draft.plan.new_weakenings or replaced)
+    question = "Deploy it all the same?" if is_risky else "Deploy it?"
     click.confirm(question, abort=True, err=True)
 
 

@@ -28,6 +28,14 @@ def draft(after=None, **changes):
     return Draft(deployment=new, before=OLD, plan=plan, handout=Handout(), ground=found)
 
 
+def other_project():
+    """Return a draft that keeps no workload of version 1."""
+    new = version(2, a.workload("photos"))
+    found = ground(OLD, new, view("n1"))
+    plan = planned(found, {"web/photos.1": "n1"}, {"web/web.1": "n1"})
+    return Draft(deployment=new, before=OLD, plan=plan, handout=Handout(), ground=found)
+
+
 @pytest.fixture
 def answer(monkeypatch):
     """Sit at a terminal and type."""
@@ -61,6 +69,21 @@ def test_what_is_weaker_is_asked_about_as_such(answer, capfd):
     answer("y")
     delivery.confirm(draft(version(2, weak)), is_yes=False)
     assert "Deploy it all the same?" in capfd.readouterr().err
+
+
+def test_replacing_every_workload_is_asked_about_at_a_terminal(answer, capfd):
+    """It may be another project with the same name."""
+    answer("")
+    with pytest.raises(click.Abort):
+        delivery.confirm(other_project(), is_yes=False)
+    assert "warning" in capfd.readouterr().err
+
+
+@pytest.mark.parametrize("is_yes", [False, True])
+def test_replacing_every_workload_only_warns_a_script(is_yes, capsys):
+    """Scripts that rename their only workload keep working."""
+    delivery.confirm(other_project(), is_yes=is_yes)
+    assert "warning" in capsys.readouterr().err
 
 
 def test_nobody_is_asked_who_said_yes(answer, capsys):
