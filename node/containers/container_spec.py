@@ -22,6 +22,7 @@ from typing import Any
 import msgspec
 from msgspec import Struct
 
+from edge import secret_files
 from edge.errors import ConfigError
 from edge.model import (
     MIB,
@@ -143,6 +144,8 @@ def digest(replica: Replica, host: Host) -> str:
         place += [*image_ids(replica, host.architecture), replica.secrets]
     elif secret_mounts.variables(replica.workload.secrets.values()):
         place.append(replica.secrets)  # a program reads its variables once
+    elif secret_files.readable_paths(replica.workload):
+        place.append(replica.secrets)  # as a changed entry of `files` does
     device = [host.fleet, host.node, host.secrets]
     parts = (RENDERING, shape, is_strict, fence, place, device)
     return hashlib.sha256(msgspec.json.encode(parts, order="deterministic")).hexdigest()
