@@ -2,13 +2,13 @@
 
 import posixpath
 import re
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from errno import EFBIG
 
 import msgspec
 
 from edge import legible
-from edge.compose import merging, telling
+from edge.compose import merging, sealing, telling
 from edge.compose.document import reading, variables
 from edge.compose.document.nodes import MapNode, ScalarNode, Spot
 from edge.compose.picking import ALL, NODE_LABEL, Picked
@@ -268,12 +268,9 @@ def _converted(project: Project, services: Mapping[str, Spot]) -> Converted:
     for name, at in services.items():
         outcomes[project.workloads[name]], errors = _translated(name, at, project)
         wrong += errors
-    outcomes = passwords.told_apart(outcomes)
+    outcomes = sealing.seal(passwords.told_apart(outcomes), project)
     every = [(name, each) for name, found in outcomes.items() for each in found]
     secrets = [each for _, each in every if isinstance(each, SecretSource)]
-    values = {e.text: e.name for e in secrets if len(e.text) >= passwords.SHORTEST}
-    for name, found in outcomes.items():
-        every += ((name, each) for each in passwords.shown(found, values))
     every += ((project.workloads[name], e) for name, e in storage.nested(services))
     wrong += telling.confused(each for _, each in every if isinstance(each, Volumes))
     if wrong:
@@ -298,8 +295,15 @@ def _converted(project: Project, services: Mapping[str, Spot]) -> Converted:
         places=places,
         remarks=(*telling.remarks(every), *apart, *telling.unheeded(project.values)),
         secrets=tuple(secrets),
-        files={each.name: each.text for _, each in every if isinstance(each, Written)},
+        files=_inline_files([each for _, each in every]),
     )
+
+
+def _inline_files(outcomes: Sequence[Outcome]) -> dict[str, str]:
+    """Return the texts of the inline configs that were not turned into secrets."""
+    used = [e.value for e in outcomes if isinstance(e, Taken) and e.path[0] == "files"]
+    inline = (each for each in outcomes if isinstance(each, Written))
+    return {each.name: each.text for each in inline if each.name in used}
 
 
 def _translated(

@@ -61,6 +61,8 @@ class SecretSource(msgspec.Struct, frozen=True, kw_only=True):
     """Beside the Compose file."""
     text: str = ""
     at: Spot
+    is_optional: bool = False
+    """Whether it may be signed in plain text where a device cannot take it sealed."""
 
 
 class Written(msgspec.Struct, frozen=True):

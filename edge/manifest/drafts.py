@@ -102,6 +102,8 @@ class Manifest:
     """Where its file has the workloads; a Compose file calls them services."""
     given: Mapping[str, bytes] = field(default_factory=dict, compare=False, repr=False)
     """Secrets that it brings along, by their short names; no manifest has any."""
+    optional_secrets: frozenset[str] = field(default=frozenset(), compare=False)
+    """Names in ``given`` that may be signed in plain text if sealing is impossible."""
 
 
 def images(manifest: Manifest) -> tuple[str, ...]:

@@ -150,6 +150,51 @@ def test_passwords_are_where_programs_look_for_them_and_nowhere_else(lab):
     wait(is_new, "the new password is there")
 
 
+def test_mounted_credentials_are_sealed_and_work_like_signed_files(lab):
+    """Any user reads them, their neighbours stay, and an edit restarts the program."""
+    folder = lab.folder / "sealed"
+    folder.mkdir()
+    (folder / ".env").write_text("WIFI=first-marker\n")
+    (folder / "key.pem").write_text("-----BEGIN PRIVATE KEY-----\nkey-marker\n")
+    (folder / "compose.yaml").write_text("""
+services:
+  app:
+    image: alpine:3.20
+    user: "1000:1000"
+    command: [sh, -c, "cp /www/.env /dev/shm/read && exec httpd -f -p 8000"]
+    volumes: ["./.env:/www/.env:ro", "./key.pem:/etc/key.pem:ro"]
+  web:
+    image: alpine:3.20
+    environment: {ADMIN_PW: pw-marker}
+    healthcheck: {test: 'test -n "$$ADMIN_PW"', interval: 1s}
+""")
+    lab.edgectl("apply", "sealed")
+    lab.edgectl("show", "sealed", "--into", "shown")
+    assert not any("marker" in e.read_text() for e in (lab.folder / "shown").iterdir())
+    assert inside(lab, "sealed/web", "echo $ADMIN_PW") == "pw-marker"
+    assert "key-marker" in inside(lab, "sealed/app", "cat /etc/key.pem")
+    assert inside(lab, "sealed/app", "stat -c %a /etc/key.pem") == "644"
+    assert inside(lab, "sealed/app", "cat /www/80/index.html") == "80"
+    lab.edgectl("apply", "sealed", "--exit-code")
+    (folder / ".env").write_text("WIFI=second-marker\n")
+    lab.edgectl("plan", "sealed", "--exit-code", code=2)
+    lab.edgectl("apply", "sealed", "--exit-code", code=2)
+    words = ("exec", "sealed/app", "--", "cat", "/dev/shm/read")
+    wait(lambda: "second" in lab.edgectl(*words, code=None).stdout, "the restart")
+
+
+def test_another_project_of_the_same_name_is_warned_about(lab):
+    """By every command that could replace the first one; a script goes on."""
+    folder = lab.folder / "other/sealed"
+    folder.mkdir(parents=True)
+    file = folder / "compose.yaml"
+    file.write_text("services: {photos: {image: 'alpine:3.20'}}")
+    assert "(app, web)" in lab.edgectl("plan", str(file)).stderr
+    assert "(app, web)" in lab.edgectl("apply", str(folder)).stderr
+    file.write_text("services: {wiki: {image: 'alpine:3.20'}}")
+    assert "(photos)" in lab.edgectl("deploy", str(file)).stderr
+
+
 def test_data_is_where_somebody_agreed_to_have_it(lab):
     """And stays there with later versions, about which nobody is asked."""
     file = lab.folder / "notes.yaml"

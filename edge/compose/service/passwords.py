@@ -1,19 +1,17 @@
 """Which variables hold a secret, and what those are called.
 
 What is in a manifest's `env` is signed, and everybody in the fleet may read it.
+The variables found here are always sealed; `edge.compose.sealing` finds more.
 """
 
 import re
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 
 from msgspec.structs import replace
 
 from edge.compose.service import words
-from edge.compose.shapes import Outcome, Remark, SecretSource, Taken
+from edge.compose.shapes import Outcome, SecretSource, Taken
 
-COMMANDS = frozenset({"command", "entrypoint", "health"})
-SHORTEST = 6
-"""Characters; what is shorter may stand in a command by chance."""
 _TOLD = re.compile(r"(?i)PASS|PWD|TOKEN|SECRET|(?:^|_|API|ACCESS|PRIVATE)KEYS?(?:_|$)")
 _PLACE = re.compile(r"(?i)_(?:FILE|PATH|DIR|URL|ID|NAME|USER|LENGTH|EXPIRY)$")
 _SWITCH = re.compile(r"(?i)|true|false|yes|no|on|off|none|\d{1,3}")
@@ -26,11 +24,16 @@ def is_secret(name: str, text: str) -> bool:
 
     One with a dot in its name cannot: no shell could set it.
     """
-    if not _SHELL.fullmatch(name) or _SWITCH.fullmatch(text):
+    if not is_shell_name(name) or _SWITCH.fullmatch(text):
         return False
     if _LOGIN.search(text):
         return True
     return _TOLD.search(name) is not None and not _PLACE.search(name)
+
+
+def is_shell_name(name: str) -> bool:
+    """Return whether a shell can set a variable of this name."""
+    return _SHELL.fullmatch(name) is not None
 
 
 def told_apart(found: Mapping[str, Sequence[Outcome]]) -> dict[str, list[Outcome]]:
@@ -46,22 +49,6 @@ def told_apart(found: Mapping[str, Sequence[Outcome]]) -> dict[str, list[Outcome
         workload: [_renamed(each, workload, several) for each in outcomes]
         for workload, outcomes in found.items()
     }
-
-
-def shown(outcomes: Iterable[Outcome], values: Mapping[str, str]) -> Iterator[Remark]:
-    """Yield a remark for each command that holds a secret's value as it is.
-
-    ``values`` is value → what it is called.
-    """
-    for each in outcomes:
-        if isinstance(each, Taken) and each.path[0] in COMMANDS:
-            for value in values if isinstance(each.value, str) else ():
-                if value in str(each.value):
-                    said = (
-                        f"its {each.path[0]} shows {values[value]} to the whole fleet"
-                    )
-                    advice = "have a shell in the container read the variable, $$NAME"
-                    yield Remark(f"{said}; {advice}", each.at)
 
 
 def _sources(found: Iterable[Sequence[Outcome]]) -> Iterable[SecretSource]:

@@ -41,7 +41,11 @@ class Pending(Struct, frozen=True, kw_only=True):
     @property
     def new(self) -> tuple[Draft, ...]:
         """Return the drafts that say something new."""
-        return tuple(e for e in self.drafts if e.plan.is_new_version or e.voters)
+        return tuple(
+            each
+            for each in self.drafts
+            if each.plan.is_new_version or each.voters or each.changed_secrets
+        )
 
     @property
     def count(self) -> int:
@@ -74,18 +78,14 @@ def compare(
     nodes = labelling.words(opened, rows, is_yes=is_yes or is_dry)
     elections = tuple(electing.needed(opened, rows.voters, rows.nodes, nodes))
     found, of = [each.workloads(rows.nodes) for each in asked], folder.fleet.set
-    drafts = tuple(
-        drafting.draft(
-            opened,
-            manifests.content(written, workloads, of),
-            rows,
-            is_dry=is_dry,
-            is_yes=is_yes,
+    drafts = []
+    for written, workloads in zip(folder.manifests, found, strict=True):
+        made = manifests.content(written, workloads, of)
+        drafts.append(
+            manifests.drafted_content(opened, made, rows, is_dry=is_dry, is_yes=is_yes)
         )
-        for written, workloads in zip(folder.manifests, found, strict=True)
-    )
     return Pending(
-        drafts=drafts,
+        drafts=tuple(drafts),
         nodes=nodes,
         elections=elections,
         ends=_ends(opened, folder) if is_pruned else (),
@@ -142,14 +142,15 @@ def _verb(draft: Draft) -> str:
 
 
 def _why(draft: Draft) -> str:
+    secrets = few(f"secret {name}" for name in draft.changed_secrets)
     if not draft.plan.is_new_version:
-        return f"version {draft.plan.version}"
+        return secrets or f"version {draft.plan.version}"
     problems = (
         *draft.plan.unplaced,
         *(f"weaker: {e}" for e in draft.plan.new_weakenings),
     )
     changed = few(each.name for each in draft.plan.parts)
-    return "; ".join(filter(None, (changed, *problems)))
+    return "; ".join(filter(None, (changed, secrets, *problems)))
 
 
 def confirm(change: Pending, fleet: str, *, is_yes: bool) -> None:

@@ -83,10 +83,16 @@ def _drafted(
         if why := applying.foreign(change, written):
             terminal.tell(why)
         rows = applying.settings(change)
-        return change.drafts, [f"{name}: {what} {how}" for name, what, how in rows]
+        settings = [f"{name}: {what} {how}" for name, what, how in rows]
+        return change.drafts, [*settings, *_secret_changes(change.drafts)]
     from edge.ctl.deploy import manifests
 
-    return (manifests.drafted(opened, file, picked, is_dry=True),), ()
+    drafts = (manifests.drafted(opened, file, picked, is_dry=True),)
+    return drafts, _secret_changes(drafts)
+
+
+def _secret_changes(drafts: "Sequence[Draft]") -> list[str]:
+    return [f"secret/{name}: new value" for e in drafts for name in e.changed_secrets]
 
 
 def _finish(

@@ -53,7 +53,14 @@ def read(text: str, file: str, beside: Beside, picked: Picked) -> Manifest:
     written = _told(found, whole)
     drafts = tuple(_placed(each, found) for each in written.workloads)
     given = {each.name: _value(each, beside) for each in found.secrets}
-    return replace(written, workloads=drafts, section=SECTION, given=given)
+    optional = frozenset(each.name for each in found.secrets if each.is_optional)
+    return replace(
+        written,
+        workloads=drafts,
+        section=SECTION,
+        given=given,
+        optional_secrets=optional,
+    )
 
 
 def _unread(file: str) -> Iterator[str]:

@@ -51,6 +51,8 @@ class Content(msgspec.Struct, frozen=True, kw_only=True):
     """The folder it comes from; "" leaves it where it is."""
     given: Mapping[str, bytes] = {}
     """Values of secrets that come with it, by short name."""
+    optional_secrets: frozenset[str] = frozenset()
+    """Names in ``given`` that may be signed in plain text if sealing is impossible."""
     is_compose: bool = False
     """Whether it comes from a Compose file, which was written for one machine."""
     is_forced: bool = False
@@ -70,6 +72,8 @@ class Draft(msgspec.Struct, frozen=True, kw_only=True):
     voters: tuple[Voters, ...] = ()
     """First voters of sites that ``strict`` work comes to."""
     is_compose: bool = False
+    changed_secrets: tuple[str, ...] = ()
+    """Full names of the secrets that its Compose file gives a new value."""
 
 
 def learn(opened: Fleet, name: str, workloads: Iterable[Workload]) -> Rows:

@@ -3,6 +3,7 @@
 import re
 import sys
 from collections.abc import Mapping
+from contextlib import suppress
 from errno import EACCES, EFBIG, EINVAL
 from itertools import islice
 from pathlib import Path
@@ -10,7 +11,7 @@ from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
 
-from edge import manifest
+from edge import manifest, secret_files, trust
 from edge.compose.picking import ALL, NODE_LABEL, Picked
 from edge.ctl.deploy import drafting, images, rollout_limits
 from edge.ctl.deploy.drafting import Content, Draft
@@ -18,8 +19,11 @@ from edge.ctl.deploy.images import Images
 from edge.ctl.deploy.plan import Plan
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.home import contexts
+from edge.ctl.output import terminal
+from edge.ctl.secrets import holders
+from edge.ctl.secrets.holders import Rows
 from edge.documents import Node
-from edge.errors import ManifestError
+from edge.errors import ManifestError, TrustError
 from edge.manifest import Manifest
 from edge.model import Workload
 
@@ -141,9 +145,18 @@ def drafted(
         rows = replace(rows, labels={picked.node: {NODE_LABEL: picked.node}})
         words = labelling.words(opened, rows, is_yes=is_yes or is_dry)
     made = content(written, asked.workloads(rows.nodes))
-    found = drafting.draft(opened, made, rows, is_dry=is_dry, is_yes=is_yes)
+    found = drafted_content(opened, made, rows, is_dry=is_dry, is_yes=is_yes)
     found.handout.documents[:0] = words
     return found
+
+
+def drafted_content(
+    opened: Fleet, made: Content, rows: Rows, *, is_dry: bool, is_yes: bool
+) -> Draft:
+    """Draft a deploy, with the secrets that come from a Compose file."""
+    made = _deliverable(opened, made, rows, is_dry=is_dry, is_yes=is_yes)
+    found = drafting.draft(opened, made, rows, is_dry=is_dry, is_yes=is_yes)
+    return replace(found, changed_secrets=_changed_secrets(opened, made, is_dry=is_dry))
 
 
 def content(
@@ -160,8 +173,76 @@ def content(
         together=written.together,
         set=of,
         given=written.given,
+        optional_secrets=written.optional_secrets,
         is_compose=written.section != "workload",
     )
+
+
+def _deliverable(
+    opened: Fleet, made: Content, rows: Rows, *, is_dry: bool, is_yes: bool
+) -> Content:
+    """Return the content without the optional secrets that its devices cannot take.
+
+    Prints a warning for each of them.
+    """
+    if not made.optional_secrets:
+        return made
+    from edge.ctl.deploy import plaintext  # only for some Compose files
+
+    before, scope = opened.ledger.deployments.get(made.name), opened.scope_of(made.name)
+    # The plan of a first deploy assumes approval, as it does for all other secrets.
+    can_approve = is_yes or sys.stdin.isatty() or (is_dry and before is None)
+    devices = holders.sort_devices(opened, rows, lambda _: False)
+    approved = {
+        name
+        for name, device in devices.members.items()
+        if devices.refusal(device, scope) is None
+        and (can_approve or not devices.is_new(device, scope))
+    }
+    targets = plaintext.Targets(
+        nodes=devices.sites.nodes,
+        current=devices.sites.current,
+        outdated=frozenset(
+            row.name for row in rows.nodes if secret_files.FEATURE not in row.features
+        ),
+        unapproved=frozenset(row.name for row in rows.nodes) - approved,
+    )
+    sealed = plaintext.SealedContent(
+        name=made.name,
+        workloads=made.workloads,
+        together=made.together,
+        given=made.given,
+        optional_secrets=made.optional_secrets,
+    )
+    chosen, warnings = plaintext.fall_back(sealed, before, targets)
+    for warning in warnings:
+        terminal.tell(warning)
+    return replace(made, workloads=chosen.workloads)
+
+
+def _changed_secrets(opened: Fleet, made: Content, *, is_dry: bool) -> tuple[str, ...]:
+    """Return the full names of the secrets that a Compose file gives a new value.
+
+    A new value needs no new revision, so a plan does not show it. Comparing needs the
+    operator's key, and a dry run does not ask for its passphrase.
+    """
+    used = {name for workload in made.workloads for name in workload.secrets}
+    given = {f"{made.name}/{name}": made.given[name] for name in used & {*made.given}}
+    sealed = sorted(given.keys() & opened.boxes.keys())
+    if not sealed:
+        return ()
+    if is_dry and not opened.signs_unasked:
+        problem = f"{made.name}: the values of its secrets were not compared"
+        terminal.tell(f"{problem}; run `edgectl key unlock` first")
+        return ()
+    changed = []
+    for name in sealed:
+        with suppress(TrustError):  # deploy sets a value that it cannot open again
+            box, opener = opened.boxes[name], opened.operator.opener
+            if trust.open_secret(box, opener, opened.ledger) == given[name]:
+                continue
+        changed.append(name)
+    return tuple(changed)
 
 
 def priced(opened: Fleet, draft: Draft) -> Plan:

@@ -1,0 +1,256 @@
+"""Turn variables and mounted files that hold credentials into secrets.
+
+This runs after the translation, and never refuses a file: whatever cannot be a secret
+without changing what the program sees stays in the manifest, with a warning. The
+secrets made here are optional: `edge.ctl.deploy.plaintext` takes them back for devices
+that cannot handle them.
+"""
+
+import posixpath
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
+from itertools import count
+
+import msgspec
+
+from edge.compose import credentials
+from edge.compose.document.nodes import ENTRIES_MAX, Spot
+from edge.compose.service import environment, passwords, words
+from edge.compose.shapes import (
+    Outcome,
+    Project,
+    Remark,
+    SecretSource,
+    Taken,
+    Written,
+    assembled,
+)
+from edge.errors import ManifestError
+from edge.legible import few
+from edge.manifest import workloads
+from edge.manifest.fields import Place, Source, Table
+from edge.model import FILE_MAX
+from edge.placement import values
+from edge.secret_files import READABLE_PREFIX
+
+COMMANDS = frozenset({"command", "entrypoint", "health"})
+SECRETS_MAX = 64  # `edge.model.Workload.secrets`
+STEM_MAX = 58
+"""Characters of a secret's name, which leaves room for a number after it."""
+VISIBLE = "readable by every operator and in the hub's backups"
+
+
+class Entry(msgspec.Struct, frozen=True, kw_only=True):
+    """A variable or file of a workload that would be signed in plain text."""
+
+    workload: str
+    taken: Taken
+    text: str
+    file: str = ""
+    """The file beside the Compose file that ``text`` was read from."""
+    origin: Spot
+    """Where ``text`` is written."""
+
+    @property
+    def is_file(self) -> bool:
+        """Return whether it is a file rather than a variable."""
+        return self.taken.path[0] == "files"
+
+    @property
+    def key(self) -> str:
+        """Return the variable's name, or the file's path in the container."""
+        return str(self.taken.path[1])
+
+
+def seal(
+    outcomes: Mapping[str, Sequence[Outcome]], project: Project
+) -> dict[str, list[Outcome]]:
+    """Return the outcomes of each workload with its credentials as secrets."""
+    result = {name: list(each) for name, each in outcomes.items()}
+    entries = [e for name, own in result.items() for e in _entries(name, own, project)]
+    known = _secret_values(outcomes, entries, project)
+    names = {
+        str(each.path[1])
+        for own in outcomes.values()
+        for each in own
+        if isinstance(each, Taken) and each.path[:-1] == ("secrets",)
+    }
+    # An invalid workload is reported as written: it could not fall back to plain text.
+    valid = {name for name, own in result.items() if not _refusal(name, own, project)}
+    for entry in (each for each in entries if each.workload in valid):
+        own = result[entry.workload]
+        if _holds_credential(entry, known, project):
+            name = _secret_name(entry, names)
+            names.add(name)
+            result[entry.workload] = _seal_or_warn(own, entry, name, project)
+        elif not entry.is_file and credentials.is_doubtful(entry.key, entry.text):
+            advice = "if it is secret, pass it as a file under `secrets`"
+            own.append(Remark(f"{entry.key} stays {VISIBLE}; {advice}", entry.taken.at))
+    for own in result.values():
+        own += [*_command_warnings(own, known, project)]
+    return result
+
+
+def _entries(
+    workload: str, outcomes: Sequence[Outcome], project: Project
+) -> Iterator[Entry]:
+    """Yield the variables and files of a workload; of two at one path, the later."""
+    inline = {each.name: each for each in outcomes if isinstance(each, Written)}
+    latest = {each.path: each for each in outcomes if isinstance(each, Taken)}
+    for path, taken in latest.items():
+        if not isinstance(taken.value, str):
+            continue
+        entry = Entry(workload=workload, taken=taken, text="", origin=taken.at)
+        if path[:-1] == ("env",):
+            yield msgspec.structs.replace(entry, text=taken.value.replace("@@{", "@{"))
+        elif path[:-1] == ("files",) and taken.value in inline:
+            origin = project.configs[taken.value].get("content") or taken.at
+            text = inline[taken.value].text
+            yield msgspec.structs.replace(entry, text=text, origin=origin)
+        elif path[:-1] == ("files",):
+            file = posixpath.normpath(posixpath.join(project.folder, taken.value))
+            text = _read_text(file, project)
+            yield msgspec.structs.replace(entry, text=text, file=file)
+
+
+def _read_text(file: str, project: Project) -> str:
+    """Return a file's text, or "" for one that is refused later, with its reason."""
+    with suppress(OSError, UnicodeDecodeError):
+        content = project.beside.read(file)
+        if len(content) <= FILE_MAX and b"\0" not in content:
+            return content.decode()
+    return ""
+
+
+def _secret_values(
+    outcomes: Mapping[str, Sequence[Outcome]],
+    entries: Sequence[Entry],
+    project: Project,
+) -> dict[str, str]:
+    """Return value → name for all secrets, and for variables named like one."""
+    names = {
+        each.text.strip(): each.key
+        for each in entries
+        if not each.is_file and credentials.is_credential(each.key, each.text)
+    }
+    for own in outcomes.values():
+        for each in own:
+            if isinstance(each, SecretSource):
+                text = _read_text(each.file, project) if each.file else each.text
+                names[text.strip()] = each.name
+    names.pop("", None)
+    return names
+
+
+def _holds_credential(entry: Entry, known: Mapping[str, str], project: Project) -> bool:
+    if not entry.text:
+        return False
+    if entry.is_file:
+        is_named = any(map(credentials.is_credential_file, (entry.key, entry.file)))
+    else:
+        is_named = credentials.is_credential(entry.key, entry.text)
+    return is_named or _reveals(entry.text, entry.origin, known, project)
+
+
+def _reveals(
+    text: str, origin: Spot, known: Mapping[str, str], project: Project
+) -> bool:
+    """Return whether a text has a credential in it, by its form or by its source."""
+    spots = origin.walk(ENTRIES_MAX)  # a command line may be a list
+    for name in (name for spot in spots for name in environment.interpolated(spot)):
+        value = project.values.get(name, "")
+        is_secret = value in known or credentials.is_credential(name, value)
+        if is_secret and value in text:
+            return True
+    has_value = credentials.contains_value(text, known)
+    return has_value or credentials.contains_credential(text)
+
+
+def _secret_name(entry: Entry, used: set[str]) -> str:
+    """Return an unused name that does not depend on the value.
+
+    The prefix of a file's name makes it readable for every user in the container, as
+    signed files are.
+    """
+    prefix = READABLE_PREFIX if entry.is_file else ""
+    stem = words.name(f"{prefix}{entry.workload}-{posixpath.basename(entry.key)}")
+    stem = stem[:STEM_MAX].rstrip("-")
+    numbered = (f"{stem}-{number}" if number > 1 else stem for number in count(1))
+    return next(name for name in numbered if name not in used)
+
+
+def _seal_or_warn(
+    outcomes: list[Outcome], entry: Entry, name: str, project: Project
+) -> list[Outcome]:
+    """Return a workload's outcomes with the entry as a secret, or with a warning."""
+    at, target = entry.taken.at, entry.key if entry.is_file else f"${entry.key}"
+    kept = [
+        each
+        for each in outcomes
+        if not (isinstance(each, Taken) and each.path == entry.taken.path)
+    ]
+    source = SecretSource(name=name, text=entry.text, at=at, is_optional=True)
+    if entry.file:
+        source = msgspec.structs.replace(source, file=entry.file, text="")
+    sealed = [*kept, Taken(("secrets", name), target, at), source]
+    obstacle = _obstacle(entry, outcomes) or _refusal(entry.workload, sealed, project)
+    if not obstacle:
+        return sealed
+    warning = f"warning: {entry.key} looks secret but stays {VISIBLE}: {obstacle}"
+    return [*outcomes, Remark(warning, at)]
+
+
+def _obstacle(entry: Entry, outcomes: Sequence[Outcome]) -> str:
+    """Return why a secret would not behave like the entry, and the remedy; or ""."""
+    as_file = "pass it as a file under `secrets`"
+    if "x-edge" in entry.taken.at.path:
+        return "x-edge is taken as written; move it to `environment` or `volumes`"
+    if entry.is_file and values.MARK.search(entry.text):
+        return f"a secret cannot use @{{label}}; split the credential off and {as_file}"
+    if not entry.is_file and not passwords.is_shell_name(entry.key):
+        rule = "the name of a secret variable has only letters, digits and _"
+        return f"{rule}; use such a name if the program accepts one, or {as_file}"
+    if not entry.is_file and entry.text.endswith("\n"):
+        return f"a secret variable loses its final newline; remove it, or {as_file}"
+    paths = {each.path for each in outcomes if isinstance(each, Taken)}
+    if sum(path[0] == "secrets" for path in paths) >= SECRETS_MAX:
+        return f"a service has at most {SECRETS_MAX} secrets; mount several as one file"
+    return ""
+
+
+def _refusal(workload: str, outcomes: Sequence[Outcome], project: Project) -> str:
+    """Return why the manifest parser refuses a workload, or ""."""
+    table, _ = assembled(each for each in outcomes if isinstance(each, Taken))
+    place = Place(source=Source(text=""))
+    try:
+        workloads.draft(workload, Table(content=table, place=place), project.name)
+    except ManifestError as error:
+        return error.problem
+    return ""
+
+
+def _command_warnings(
+    outcomes: Sequence[Outcome], known: Mapping[str, str], project: Project
+) -> Iterator[Remark]:
+    """Yield a warning for each command line with a credential: none can be sealed."""
+    commands: dict[str, list[Taken]] = {}
+    for each in outcomes:
+        if isinstance(each, Taken) and each.path[0] in COMMANDS:
+            commands.setdefault(str(each.path[0]), []).append(each)
+    for field, parts in commands.items():
+        line = " ".join(_command_line(each.value) for each in parts)
+        names = [
+            name
+            for value, name in known.items()
+            if len(value) >= credentials.SHORTEST and value in line
+        ]
+        if names or _reveals(line, parts[0].at, known, project):
+            shown = few(names) or "a credential"
+            advice = "have a shell in the container read the variable, $$NAME"
+            problem = f"its {field} shows {shown} to the whole fleet"
+            yield Remark(f"{problem}; {advice}", parts[0].at)
+
+
+def _command_line(value: object) -> str:
+    """Return one argument as it is, and a list under ``x-edge`` as one line."""
+    return " ".join(map(str, value)) if isinstance(value, list) else str(value)

@@ -1,0 +1,154 @@
+"""Fall back to plain text for Compose credentials that a device cannot take sealed.
+
+Earlier releases signed these values in plain text, so their workloads run on devices
+that nobody approved for secrets, and on an edge-node that would hide the folder of a
+sealed file. Such a workload keeps running, with a warning. A value that the earlier
+revision has sealed never falls back: the hub reports what devices support, and must
+not be able to expose a secret that way.
+"""
+
+from collections.abc import Collection, Iterator, Mapping
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from edge import placement
+from edge.documents import Deployment
+from edge.legible import few
+from edge.manifest.mounts import VARIABLE
+from edge.model import Workload
+from edge.names import Slot, workload_of
+from edge.placement import Held, NodeView, values
+
+
+class SealedContent(Struct, frozen=True, kw_only=True):
+    """The fields of `edge.ctl.deploy.drafting.Content` that the decision needs."""
+
+    name: str
+    workloads: tuple[Workload, ...]
+    together: bool
+    given: Mapping[str, bytes]
+    optional_secrets: frozenset[str]
+
+
+class Targets(Struct, frozen=True, kw_only=True):
+    """The devices of the fleet, and which of them cannot take the optional secrets."""
+
+    nodes: tuple[NodeView, ...]
+    current: Mapping[Slot, Held] = {}
+    outdated: frozenset[str] = frozenset()
+    """Devices that do not report `edge.secret_files.FEATURE`."""
+    unapproved: frozenset[str] = frozenset()
+    """Devices that this command cannot seal a secret for."""
+
+
+def fall_back(
+    content: SealedContent, before: Deployment | None, targets: Targets
+) -> tuple[SealedContent, tuple[str, ...]]:
+    """Return the content that can run on the targets, and warnings about it."""
+    optional = content.optional_secrets
+    earlier = {each.name: each for each in before.workloads} if before else {}
+    movable = {
+        each.name: _not_yet_sealed(each, optional, earlier.get(each.name))
+        for each in content.workloads
+    }
+    plain = tuple(_unsealed(e, movable[e.name], content) for e in content.workloads)
+    hosts = _hosts(replace(content, workloads=plain), targets)
+    workloads, warnings = [], []
+    for sealed, unsealed in zip(content.workloads, plain, strict=True):
+        names, chosen = movable[sealed.name], sealed
+        if names and (obstacle := _obstacle(hosts[sealed.name], targets)):
+            chosen = unsealed
+            exposed = "in plain text, readable by every operator and in hub backups"
+            listed = _listed(sealed, names)
+            warnings.append(f"{sealed.name}: signing {listed} {exposed}: {obstacle}")
+        workloads.append(chosen)
+        warnings += _risks(chosen, optional, earlier.get(sealed.name), targets)
+    result = replace(content, workloads=tuple(workloads))
+    return result, tuple(f"warning: {each}" for each in warnings)
+
+
+def _not_yet_sealed(
+    workload: Workload, optional: Collection[str], earlier: Workload | None
+) -> list[str]:
+    sealed = set(earlier.secrets.values()) if earlier else set()
+    secrets = workload.secrets.items()
+    return [
+        name for name, target in secrets if name in optional and target not in sealed
+    ]
+
+
+def _unsealed(
+    workload: Workload, names: Collection[str], content: SealedContent
+) -> Workload:
+    """Return a workload with these secrets as ordinary variables and files."""
+    env, files, secrets = dict(workload.env), dict(workload.files), {**workload.secrets}
+    for name in names:
+        target, text = secrets.pop(name), content.given[name].decode()
+        if target.startswith(VARIABLE):
+            env[target.removeprefix(VARIABLE)] = text.replace("@{", "@@{")
+        else:
+            files[target] = text
+    labels = tuple(sorted({*workload.values, *values.used(env.values())}))
+    return replace(workload, env=env, files=files, secrets=secrets, values=labels)
+
+
+def _hosts(plain: SealedContent, targets: Targets) -> dict[str, set[str]]:
+    """Return the devices that each workload would run on without being sealed."""
+    secrets = {f"{plain.name}/{n}" for each in plain.workloads for n in each.secrets}
+    nodes = [
+        node
+        if node.name in targets.unapproved
+        else replace(node, sealed=node.sealed | secrets, ready=True)
+        for node in targets.nodes
+    ]
+    placed: dict[str, set[str]] = {}
+    for slot, node in placement.assign([plain], nodes, targets.current).places.items():
+        placed.setdefault(workload_of(slot), set()).add(node)
+    return {
+        each.name: placed[each.name]
+        if each.name in placed and each.failover == "none" and not each.scale
+        else _eligible(each, targets)
+        for each in plain.workloads
+    }
+
+
+def _eligible(workload: Workload, targets: Targets) -> set[str]:
+    return {
+        node.name
+        for node in targets.nodes
+        if placement.eligible(workload, site=node.site, labels=node.labels) is None
+    }
+
+
+def _obstacle(hosts: set[str], targets: Targets) -> str:
+    """Return why the devices cannot take the secrets, and the remedy; or ""."""
+    if outdated := few(sorted(hosts & targets.outdated)):
+        problem = f"sealing needs a newer edge-node on {outdated}, and a current hub"
+        return f"{problem}; upgrade, then deploy again"
+    if unapproved := few(sorted(hosts & targets.unapproved)):
+        problem = f"nobody approved {unapproved} for secrets"
+        return f"{problem}; run `edgectl node approve`, then deploy again"
+    return ""
+
+
+def _risks(
+    workload: Workload,
+    optional: Collection[str],
+    earlier: Workload | None,
+    targets: Targets,
+) -> Iterator[str]:
+    """Yield warnings about the optional secrets that a workload has sealed."""
+    names = [name for name in workload.secrets if name in optional]
+    outdated = few(sorted(_eligible(workload, targets) & targets.outdated))
+    if names and outdated:
+        problem = f"{_listed(workload, names)} may not work if it runs on {outdated}"
+        yield f"{workload.name}: {problem}; upgrade edge-node there, and the hub"
+    signed = {*earlier.files, *(VARIABLE + e for e in earlier.env)} if earlier else ()
+    if exposed := [name for name in names if workload.secrets[name] in signed]:
+        problem = f"earlier revisions have {_listed(workload, exposed)} in plain text"
+        yield f"{workload.name}: {problem}; change the credentials"
+
+
+def _listed(workload: Workload, names: Collection[str]) -> str:
+    return ", ".join(workload.secrets[name].removeprefix(VARIABLE) for name in names)
