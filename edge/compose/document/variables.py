@@ -17,6 +17,7 @@ from edge.manifest.scalars import shown
 NESTED_MAX = 20
 NAME = r"[A-Za-z_][A-Za-z0-9_]*"
 _MARK = re.compile(rf"\$(?:\$|(?P<name>{NAME})|(?P<brace>\{{)|)", re.ASCII)
+_REFERENCE = re.compile(rf"\$\$|\$\{{?({NAME})", re.ASCII)
 _ASKED = re.compile(
     rf"(?P<name>{NAME})(?P<rule>:?[-?+])?(?P<word>.*)", re.ASCII | re.DOTALL
 )
@@ -64,7 +65,8 @@ def _scalar(node: ScalarNode, values: Mapping[str, str]) -> ScalarNode:
         text = filled(node.text, values, lacks)
     except _BadMarkError as error:
         return replace(node, fault=str(error))
-    return replace(node, text=text, lacks=tuple(dict.fromkeys(lacks)))
+    names = tuple(name for name in _REFERENCE.findall(node.text) if name)
+    return replace(node, text=text, variables=names, lacks=tuple(dict.fromkeys(lacks)))
 
 
 def filled(
@@ -142,6 +144,7 @@ def read_file(
     each value is taken as it stands.
     """
     found: dict[str, str | None] = {}
+    known = dict(values)
     text = text.replace("\r\n", "\n")
     at = 0
     while at < len(text):
@@ -159,15 +162,13 @@ def read_file(
             line = text.count("\n", 0, match.start()) + 1
             problem = f"cannot read {shown(match['name'])} as a variable"
             raise ManifestError(f"{problem}: write NAME=value", file=file, line=line)
-        if is_raw or said is None:
-            found[match["name"]] = said
-            continue
-        known = {name: value or "" for name, value in found.items()} | dict(values)
+        name = match["name"]
         try:
-            found[match["name"]] = _unquoted(said, known)
+            found[name] = said if is_raw or said is None else _unquoted(said, known)
         except ValueError as error:
             line = text.count("\n", 0, match.start()) + 1
             raise ManifestError(str(error), file=file, line=line) from error
+        known[name] = values.get(name, found[name] or "")
     return found
 
 

@@ -41,12 +41,15 @@ def plan(chosen: Chosen, file: Path, *, picked: Picked, is_test: bool) -> None:
     A folder shows it for each manifest in it, as `edgectl apply` would sign them.
     """
     with tested(is_test=is_test), open_fleet(chosen.context) as opened:
-        from edge.ctl.deploy import manifests, plan_text
+        from edge.ctl.deploy import manifests, plan_text, takeover
 
         drafts, settings = _drafted(opened, file, picked)
         plans = [manifests.priced(opened, each) for each in drafts]
     as_data, as_text = plan_text.plan_json, plan_text.plan
     _show(chosen, file, [as_data(e) if chosen.is_json else as_text(e) for e in plans])
+    for draft in drafts:
+        if warning := takeover.warning(draft.before, draft.deployment):
+            terminal.tell(warning)
     _finish(chosen, plans, settings, is_test=is_test)
 
 
@@ -80,10 +83,16 @@ def _drafted(
         if why := applying.foreign(change, written):
             terminal.tell(why)
         rows = applying.settings(change)
-        return change.drafts, [f"{name}: {what} {how}" for name, what, how in rows]
+        settings = [f"{name}: {what} {how}" for name, what, how in rows]
+        return change.drafts, [*settings, *_secret_changes(change.drafts)]
     from edge.ctl.deploy import manifests
 
-    return (manifests.drafted(opened, file, picked, is_dry=True),), ()
+    drafts = (manifests.drafted(opened, file, picked, is_dry=True),)
+    return drafts, _secret_changes(drafts)
+
+
+def _secret_changes(drafts: "Sequence[Draft]") -> list[str]:
+    return [f"secret/{name}: new value" for e in drafts for name in e.changed_secrets]
 
 
 def _finish(

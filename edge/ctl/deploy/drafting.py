@@ -62,6 +62,8 @@ class Content(msgspec.Struct, frozen=True, kw_only=True):
     """Values of secrets that come with it, by short name."""
     declared_volumes: images.VolumePaths = {}
     """Image ID → `VOLUME` paths, for the images that were looked up."""
+    optional_secrets: frozenset[str] = frozenset()
+    """Names in ``given`` that may be signed in plain text if sealing is impossible."""
     is_compose: bool = False
     """Whether it comes from a Compose file, which was written for one machine."""
     default_failover: frozenset[str] = frozenset()
@@ -83,6 +85,8 @@ class Draft(msgspec.Struct, frozen=True, kw_only=True):
     voters: tuple[Voters, ...] = ()
     """First voters of sites that ``strict`` work comes to."""
     is_compose: bool = False
+    changed_secrets: tuple[str, ...] = ()
+    """Full names of the secrets that its Compose file gives a new value."""
 
 
 def learn(opened: Fleet, name: str, workloads: Iterable[Workload]) -> Rows:

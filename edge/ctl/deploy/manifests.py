@@ -3,14 +3,15 @@
 import re
 import sys
 from collections.abc import Mapping
-from errno import EACCES, EINVAL
+from contextlib import suppress
+from errno import EACCES, EFBIG, EINVAL
 from itertools import islice
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
 
-from edge import manifest
+from edge import manifest, secret_files, trust
 from edge.compose.picking import ALL, NODE_LABEL, Picked
 from edge.ctl.deploy import drafting, images, rollout_limits
 from edge.ctl.deploy.drafting import Content, Draft
@@ -18,16 +19,20 @@ from edge.ctl.deploy.images import Images
 from edge.ctl.deploy.plan import Plan
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.home import contexts
+from edge.ctl.output import terminal
+from edge.ctl.secrets import holders
+from edge.ctl.secrets.holders import Rows
 from edge.documents import Node
-from edge.errors import ManifestError
+from edge.errors import ManifestError, TrustError
 from edge.manifest import Manifest
-from edge.model import FILE_MAX, Workload
+from edge.model import Workload
 
 if TYPE_CHECKING:
     from edge.compose.project import Converted
 
 SIZE_MAX = 1024 * 1024
-"""Bytes read of a manifest; the parser's own limit is lower and says so."""
+"""Largest file that is read, in bytes; the parsers have lower limits of their own."""
+TOO_LARGE = f"it is larger than {SIZE_MAX} bytes"
 SEEN_MAX = 100
 """Files of a folder that are looked at; so many are no configuration."""
 STDIN = "stdin"
@@ -74,7 +79,9 @@ def is_compose(file: str, text: str) -> bool:
 def _text(path: Path) -> tuple[str, str]:
     """Return the text of a file or of stdin, and its name for errors."""
     if str(path) == "-":
-        content = sys.stdin.buffer.read(SIZE_MAX)
+        content = sys.stdin.buffer.read(SIZE_MAX + 1)
+        if len(content) > SIZE_MAX:
+            raise ManifestError(f"cannot read it: {TOO_LARGE}", file=STDIN)
         return contexts.text(content, STDIN, ManifestError), STDIN
     return contexts.read(path, SIZE_MAX, ManifestError), str(path)
 
@@ -88,9 +95,12 @@ class Beside:
         self._start = start or self._folder
 
     def read(self, name: str) -> bytes:
-        """Return a file, or what is enough to see that it is too long."""
+        """Return a whole file; raise `OSError`, with `EFBIG` if it is too large."""
         with self._inside(name).open("rb") as file:
-            return file.read(FILE_MAX + 1)
+            content = file.read(SIZE_MAX + 1)
+        if len(content) > SIZE_MAX:
+            raise OSError(EFBIG, f"{TOO_LARGE}; shorten it, or put it into an image")
+        return content
 
     def sizes(self, name: str) -> Mapping[str, int] | None:
         """Return the files in a folder with their sizes, at most `SEEN_MAX`."""
@@ -135,9 +145,18 @@ def drafted(
         rows = replace(rows, labels={picked.node: {NODE_LABEL: picked.node}})
         words = labelling.words(opened, rows, is_yes=is_yes or is_dry)
     made = content(written, asked.workloads(rows.nodes), asked.declared_volumes)
-    found = drafting.draft(opened, made, rows, is_dry=is_dry, is_yes=is_yes)
+    found = drafted_content(opened, made, rows, is_dry=is_dry, is_yes=is_yes)
     found.handout.documents[:0] = words
     return found
+
+
+def drafted_content(
+    opened: Fleet, made: Content, rows: Rows, *, is_dry: bool, is_yes: bool
+) -> Draft:
+    """Draft a deploy, with the secrets that come from a Compose file."""
+    made = _deliverable(opened, made, rows, is_dry=is_dry, is_yes=is_yes)
+    found = drafting.draft(opened, made, rows, is_dry=is_dry, is_yes=is_yes)
+    return replace(found, changed_secrets=_changed_secrets(opened, made, is_dry=is_dry))
 
 
 def content(
@@ -161,8 +180,76 @@ def content(
         ),
         set=of,
         given=written.given,
+        optional_secrets=written.optional_secrets,
         is_compose=written.section != "workload",
     )
+
+
+def _deliverable(
+    opened: Fleet, made: Content, rows: Rows, *, is_dry: bool, is_yes: bool
+) -> Content:
+    """Return the content without the optional secrets that its devices cannot take.
+
+    Prints a warning for each of them.
+    """
+    if not made.optional_secrets:
+        return made
+    from edge.ctl.deploy import plaintext  # only for some Compose files
+
+    before, scope = opened.ledger.deployments.get(made.name), opened.scope_of(made.name)
+    # The plan of a first deploy assumes approval, as it does for all other secrets.
+    can_approve = is_yes or sys.stdin.isatty() or (is_dry and before is None)
+    devices = holders.sort_devices(opened, rows, lambda _: False)
+    approved = {
+        name
+        for name, device in devices.members.items()
+        if devices.refusal(device, scope) is None
+        and (can_approve or not devices.is_new(device, scope))
+    }
+    targets = plaintext.Targets(
+        nodes=devices.sites.nodes,
+        current=devices.sites.current,
+        outdated=frozenset(
+            row.name for row in rows.nodes if secret_files.FEATURE not in row.features
+        ),
+        unapproved=frozenset(row.name for row in rows.nodes) - approved,
+    )
+    sealed = plaintext.SealedContent(
+        name=made.name,
+        workloads=made.workloads,
+        together=made.together,
+        given=made.given,
+        optional_secrets=made.optional_secrets,
+    )
+    chosen, warnings = plaintext.fall_back(sealed, before, targets)
+    for warning in warnings:
+        terminal.tell(warning)
+    return replace(made, workloads=chosen.workloads)
+
+
+def _changed_secrets(opened: Fleet, made: Content, *, is_dry: bool) -> tuple[str, ...]:
+    """Return the full names of the secrets that a Compose file gives a new value.
+
+    A new value needs no new revision, so a plan does not show it. Comparing needs the
+    operator's key, and a dry run does not ask for its passphrase.
+    """
+    used = {name for workload in made.workloads for name in workload.secrets}
+    given = {f"{made.name}/{name}": made.given[name] for name in used & {*made.given}}
+    sealed = sorted(given.keys() & opened.boxes.keys())
+    if not sealed:
+        return ()
+    if is_dry and not opened.signs_unasked:
+        problem = f"{made.name}: the values of its secrets were not compared"
+        terminal.tell(f"{problem}; run `edgectl key unlock` first")
+        return ()
+    changed = []
+    for name in sealed:
+        with suppress(TrustError):  # deploy sets a value that it cannot open again
+            box, opener = opened.boxes[name], opened.operator.opener
+            if trust.open_secret(box, opener, opened.ledger) == given[name]:
+                continue
+        changed.append(name)
+    return tuple(changed)
 
 
 def priced(opened: Fleet, draft: Draft) -> Plan:
