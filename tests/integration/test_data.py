@@ -2,6 +2,7 @@
 
 import json
 from collections.abc import Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass
 from typing import Any
 
@@ -17,8 +18,6 @@ name = "NAME"
 [workload.postgres]
 image = "REGISTRY/{postgres_image.NAME}"
 secrets = {{ password = "$POSTGRES_PASSWORD" }}
-require = {{ role = "database" }}
-failover = "none"
 health = {{ tcp = ":{postgres_image.PORT}", every = "1s", start_period = "2m" }}
 """
 ROWS = ["apples", "pears"]
@@ -31,10 +30,25 @@ class Database:
     lab: Lab
     name: str
     password: str = ""
+    failover: str = 'failover = "none"\n'
+    workload: str = "postgres"
 
     def manifest(self, more: str = "") -> str:
         """Write its manifest with more lines; return the path."""
-        return self.lab.manifest(self.name, MANIFEST.replace("NAME", self.name) + more)
+        text = MANIFEST.replace("NAME", self.name) + self.failover + more
+        renamed = text.replace("workload.postgres", f"workload.{self.workload}")
+        return self.lab.manifest(self.name, renamed)
+
+    @property
+    def replica(self) -> dict[str, Any]:
+        """Return its row of `edgectl ps`; of two during a handover, a healthy one."""
+        rows = json.loads(self.lab.edgectl("ps", self.name, "-o", "json").stdout)
+        own = (each for each in rows if each["workload"] == self.workload)
+        return max(own, key=lambda each: each["healthy"])
+
+    def states(self) -> dict[str, str]:
+        """Return the state of its volume on each device."""
+        return {each["node"]: each["state"] for each in self.volumes()}
 
     def deploy(self, more: str = "") -> str:
         """Deploy it and wait until it is healthy; return what edgectl printed."""
@@ -77,13 +91,12 @@ def lab(tmp_path_factory) -> Iterator[Lab]:
     """Two devices, and the image in their registry."""
     with labs.lab(tmp_path_factory.mktemp("data"), "--nodes", "2") as made:
         postgres_image.push(made)
-        made.edgectl("node", "label", "n1", "role=database")
         yield made
 
 
 @pytest.fixture(scope="module")
 def shared(lab: Lab) -> Database:
-    """A database with rows; each test leaves it running."""
+    """A database with rows; each test but the last leaves it running."""
     return filled(lab, "db")
 
 
@@ -96,11 +109,21 @@ def filled(lab: Lab, name: str, more: str = "") -> Database:
     return database
 
 
+@contextmanager
+def crowded(lab: Lab, node: str) -> Iterator[None]:
+    """Make a device the worse choice for new replicas."""
+    text = 'name = "crowd"\n[workload.web]\nimage = "REGISTRY/web:1"\nreplicas = 2\n'
+    lab.edgectl("deploy", "--yes", "--on", node, lab.manifest("crowd", text))
+    yield
+    lab.edgectl("delete", "crowd")
+
+
 def test_rows_survive_an_update(lab: Lab, shared: Database) -> None:
     """The container is replaced."""
-    before = lab.containers("n1", "db")
+    node = shared.replica["node"]
+    before = lab.containers(node, "db")
     shared.deploy('env = { TZ = "UTC" }')
-    assert lab.containers("n1", "db") != before
+    assert lab.containers(node, "db") != before
     assert shared.rows() == ROWS
 
 
@@ -113,10 +136,12 @@ def test_rows_survive_a_secret_rotation(shared: Database) -> None:
 
 def test_rows_survive_scaling_to_zero_and_back(lab: Lab, shared: Database) -> None:
     """Meanwhile no container has the volume."""
+    node = shared.replica["node"]
     shared.deploy("replicas = 0")
     wait(lambda: [e["used_by"] for e in shared.volumes()] == [[]], "the removal")
-    assert lab.containers("n1", "db") == []
-    shared.deploy()
+    assert lab.containers(node, "db") == []
+    with crowded(lab, node):
+        shared.deploy()
     assert shared.rows() == ROWS
 
 
@@ -125,7 +150,7 @@ def test_the_volume_is_listed_copied_and_not_removable(lab: Lab, shared: Databas
     (volume,) = shared.volumes()
     assert (volume["state"], volume["used_by"]) == ("in-use", ["db/postgres.1"])
     assert volume["size"] > 0
-    name, saved = f"db/{volume['volume']}@n1", lab.folder / "PG_VERSION"
+    name, saved = f"db/{volume['volume']}@{volume['node']}", lab.folder / "PG_VERSION"
     lab.edgectl("cp", f"volume/{name}:/PG_VERSION", str(saved))
     assert saved.read_text().strip().isdecimal()
     lab.edgectl("volumes", "remove", name, "--yes", code=1)
@@ -145,12 +170,94 @@ def test_plan_warns_where_a_copy_would_start_empty(lab: Lab, shared: Database) -
         assert postgres_image.DATA in warning
 
 
+def test_rows_survive_a_drain(lab: Lab, shared: Database) -> None:
+    """It keeps running where its data is, and the drain says that it is unfinished."""
+    node = shared.replica["node"]
+    drained = lab.edgectl("node", "drain", node, "--wait", code=6)
+    assert "db/postgres.1" in drained.stderr
+    shared.deploy('env = { DRAINED = "yes" }')
+    assert (shared.replica["node"], shared.rows()) == (node, ROWS)
+    lab.edgectl("node", "uncordon", node)
+
+
+def test_leave_data_starts_empty_and_doctor_leads_back(lab: Lab, shared: Database):
+    node = shared.replica["node"]
+    lab.edgectl("node", "drain", node, "--wait", "--leave-data")
+    lab.edgectl("node", "uncordon", node)
+    wait(lambda: shared.replica["healthy"], "the empty database")
+    assert shared.replica["node"] != node
+    assert shared.states() == {node: "left-behind", shared.replica["node"]: "in-use"}
+    return_to_data(lab, shared, node)
+
+
+def return_to_data(lab: Lab, database: Database, node: str) -> None:
+    """Run the command that `doctor` prints, then remove the empty volume."""
+    assert "data-left-behind" in lab.edgectl("events", "-o", "json").stdout
+    findings = json.loads(lab.edgectl("doctor", "-o", "json", code=1).stdout)
+    (advice,) = [each["advice"] for each in findings if each["subject"] == "volumes"]
+    lab.edgectl(*advice.split()[1:])
+    assert (database.replica["node"], database.rows()) == (node, ROWS)
+    wait(lambda: "left-behind" in database.states().values(), "the other copy's stop")
+    (empty,) = [each for each in database.volumes() if each["node"] != node]
+    name = f"{database.name}/{empty['volume']}@{empty['node']}"
+    wait(
+        lambda: (
+            not lab.edgectl("volumes", "remove", name, "--yes", code=None).returncode
+        ),
+        "the removal",
+    )
+    wait(lambda: name not in lab.edgectl("doctor", code=None).stdout, "a new report")
+
+
+def test_a_rename_leaves_an_image_volume_behind_and_keeps_a_named_one(
+    lab: Lab, shared: Database
+) -> None:
+    """The warning names the volume; mounted by that name, it follows further renames."""
+    (old,) = shared.volumes()
+    shared.workload = "renamed"
+    assert old["volume"] in shared.deploy()
+    (left,) = [each for each in shared.volumes() if each["volume"] == old["volume"]]
+    assert left["state"] == "left-behind"
+    named = f'volumes = ["{old["volume"]}:{postgres_image.DATA}"]'
+    shared.workload = "rescued"
+    shared.deploy(named)
+    assert shared.rows() == ROWS
+    shared.workload = "renamed-again"
+    with crowded(lab, old["node"]):
+        shared.deploy(named)
+    assert shared.rows() == ROWS
+    lab.edgectl("delete", shared.name)
+
+
+@pytest.mark.long
+def test_a_failover_is_reported_and_can_be_undone(lab: Lab) -> None:
+    database = Database(lab, "moves", failover="")
+    database.set_password("first")
+    assert "WITHOUT" in database.deploy()
+    database.fill()
+    node = database.replica["node"]
+    lab.lab("kill", node)
+    wait(lambda: database.replica["healthy"] and database.replica["node"] != node, "it")
+    lab.lab("boot", node)
+    wait(lambda: database.states().get(node) == "left-behind", "the old volume")
+    wait(
+        lambda: (
+            "data-left-behind" in lab.edgectl("alerts", "-o", "json", code=None).stdout
+        ),
+        "the alert",
+        within=240,
+    )
+    return_to_data(lab, database, node)
+    lab.edgectl("delete", "moves")
+
+
 @pytest.mark.long
 def test_rows_survive_a_power_cut_and_a_delete(lab: Lab) -> None:
     """They go only with `volumes remove`."""
     database = filled(lab, "cut")
-    lab.lab("kill", "n1")
-    lab.lab("boot", "n1")
+    node = database.replica["node"]
+    lab.lab("kill", node)
+    lab.lab("boot", node)
     database.wait_for_login()
     lab.edgectl("delete", "cut")
     database.set_password("again")
@@ -158,5 +265,5 @@ def test_rows_survive_a_power_cut_and_a_delete(lab: Lab) -> None:
     assert database.rows() == ROWS
     lab.edgectl("delete", "cut")
     (volume,) = database.volumes()
-    lab.edgectl("volumes", "remove", f"cut/{volume['volume']}@n1", "--yes")
+    lab.edgectl("volumes", "remove", f"cut/{volume['volume']}@{node}", "--yes")
     assert database.volumes() == []

@@ -9,7 +9,7 @@ from edge import files
 from edge.ctl.apply import applying, promoting, written
 from edge.ctl.apply.folder import read
 from edge.ctl.commands.plan import EXIT_CODE, ended, tested
-from edge.ctl.deploy import delivery, takeover
+from edge.ctl.deploy import delivery, evictions, takeover
 from edge.ctl.fleet.fleet import open_fleet
 from edge.ctl.hub import paths
 from edge.ctl.options import DEPLOYMENTS, DURATION, Chosen, shared
@@ -58,6 +58,10 @@ def apply(  # noqa: PLR0913 - its options
             delivery.refuse_unchosen(each, is_yes=yes, advice=advice)
             if warning := takeover.warning(each.before, each.deployment):
                 terminal.tell(warning)
+            for warning in each.plan.warnings:
+                terminal.tell(f"warning: {each.plan.name}: {warning}")
+        for warning in evictions.by_labels(opened, change.nodes):
+            terminal.tell(f"warning: {warning}")
         applying.confirm(change, fleet, is_yes=yes)
         applying.hand_in(opened, change, timeout)
         applying.follow(opened, change.new, timeout, is_patient=allow_unplaced)

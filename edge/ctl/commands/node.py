@@ -7,7 +7,7 @@ import click
 
 from edge import trust
 from edge.ctl.commands.token import revocation
-from edge.ctl.deploy import watch
+from edge.ctl.deploy import evictions, watch
 from edge.ctl.fleet import approval, device_rows
 from edge.ctl.fleet.approval import Device
 from edge.ctl.fleet.fleet import DEVICES, Fleet, open_fleet
@@ -74,7 +74,7 @@ def label(
                 terminal.tell(f"{device.name} is labelled so already")
             else:
                 changed.append(word)
-        warnings = _data_warnings(opened, changed)
+        warnings = evictions.by_labels(opened, changed)
         for warning in warnings:
             terminal.tell(f"  warning: {warning}")
         if warnings and not yes and sys.stdin.isatty():
@@ -183,17 +183,6 @@ def revoke(chosen: Chosen, names: tuple[str, ...], *, yes: bool) -> None:
     for each in logins:
         command = refusals.command(each)
         terminal.tell(f"it held the login for {each}: change it there, then {command}")
-
-
-def _data_warnings(opened: Fleet, words: list[Node]) -> tuple[str, ...]:
-    """Return the replicas that new labels would part from their data."""
-    if not words:
-        return ()
-    opened.fetch("deployment/")
-    known = opened.ledger.deployments
-    current = device_rows.current(opened.hub.replicas(), known.values())
-    views = device_rows.nodes(opened.hub.nodes(), opened.ledger)
-    return draining.evicted(device_rows.with_labels(views, words), current, known)
 
 
 def _schedule(

@@ -82,7 +82,7 @@ def confirm(draft: Draft, *, is_yes: bool, is_shown: bool = False) -> None:
         terminal.tell(replaced)
     if not is_asked:
         return
-    is_risky = bool(draft.plan.new_weakenings or replaced)
+    is_risky = bool(draft.plan.new_weakenings or draft.plan.warnings or replaced)
     question = "Deploy it all the same?" if is_risky else "Deploy it?"
     click.confirm(question, abort=True, err=True)
 
