@@ -212,7 +212,7 @@ def return_to_data(lab: Lab, database: Database, node: str) -> None:
 def test_a_rename_leaves_an_image_volume_behind_and_keeps_a_named_one(
     lab: Lab, shared: Database
 ) -> None:
-    """The warning names the volume; mounted by that name, it follows further renames."""
+    """The warning names the volume; mounted by name, it follows further renames."""
     (old,) = shared.volumes()
     shared.workload = "renamed"
     assert old["volume"] in shared.deploy()

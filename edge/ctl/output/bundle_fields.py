@@ -79,7 +79,8 @@ DEPLOYMENT = _fields(
 NODE = _fields(
     """name id site state address last_seen scheduling approved reporting sealed voucher
     member node_version joined_at schema version device_marks unlimited firewall
-    features""",
+    features former_slots""",
+    volumes=_fields("deployment volume slot from_image"),
     labels=NAMED,
     revisions=NAMED,
     held=NAMED,
