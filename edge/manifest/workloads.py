@@ -135,6 +135,11 @@ def draft(name: str, table: Table, deployment: str) -> Draft:
     template = _as_machine(table, _among_others(table, template, deployment))
     _refuse_fact_secrets(table, template)
     _refuse_open_secrets(table, template)
+    return _draft(table, template, image, disk)
+
+
+def _draft(table: Table, template: Workload, image: str, disk: str) -> Draft:
+    """Return a checked workload, with what only its text in the manifest shows."""
     return Draft(
         image=image,
         disk=disk,

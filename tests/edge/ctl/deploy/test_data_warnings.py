@@ -37,9 +37,9 @@ def warnings(*workloads, before=None, stored=(), default_failover=(), **ground):
     [("", 1), ('failover = "available"', 0), ('failover = "none"', 0)],
 )
 def test_a_writable_volume_needs_an_explicit_failover(line, count):
-    text = f'name = "notes"\n[workload.db]\nimage = "db"\nvolumes = ["data:/d"]\n{line}'
-    written = manifest.parse(text)
-    workloads = manifest.resolve(written, {"db": builders.image()})
+    text = 'name = "notes"\n[workload.db]\nimage = "r.example/db"\n'
+    written = manifest.parse(f'{text}volumes = ["data:/d"]\n{line}')
+    workloads = manifest.resolve(written, {"r.example/db": builders.image()})
     implicit = manifests.content(written, workloads, {}).default_failover
     assert len(warnings(*workloads, default_failover=implicit)) == count
 

@@ -32,7 +32,7 @@ def read(tmp_path):
         written = manifests.read(tmp_path / "compose.yaml")
         image = a.workload("web").image
         workloads = (replace(each.template, image=image) for each in written.workloads)
-        return manifests.content(written, tuple(workloads))
+        return manifests.content(written, tuple(workloads), {})
 
     return content
 
