@@ -322,6 +322,7 @@ class _Daemon:
         return await self.volumes.read(
             self.agent.ledger.deployments,
             self.agent.places,
+            here.containers,
             activity=({each.id for each in here.containers}, here.statuses),
             now=boot_time(),
         )

@@ -401,6 +401,8 @@ class VolumeStatus(Value, frozen=True):
     """The replica that used it last, "" if that is unknown."""
     from_image: bool = False
     """Whether an image's ``VOLUME`` created it; then it belongs to ``slot`` alone."""
+    replaced: bool = False
+    """Whether ``slot`` has a container on this device that does not mount it."""
 
 
 class Facts(Value, frozen=True):

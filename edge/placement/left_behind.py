@@ -72,6 +72,22 @@ def find(
     return tuple(sorted(left, key=lambda each: each.name))
 
 
+def detached(
+    deployments: Mapping[str, Deployment], nodes: Iterable[NodeView]
+) -> tuple[str, ...]:
+    """Return the image volumes that a rename or a fresh volume put out of use."""
+    names = []
+    for node in nodes:
+        for volume in node.volumes or ():
+            deployment = deployments.get(volume.deployment)
+            if deployment is None or not volume.from_image:
+                continue
+            workloads = {each.name for each in deployment.workloads}
+            if volume.replaced or workload_of(volume.slot) not in workloads:
+                names.append(f"{volume.deployment}/{volume.volume}@{node.name}")
+    return tuple(sorted(names))
+
+
 def _likely_user(
     volume: VolumeStatus,
     node: NodeView,

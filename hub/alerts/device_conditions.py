@@ -71,12 +71,12 @@ def unplaced(seen: Situation) -> Iterator[Finding]:
 
 
 def data_left_behind(seen: Situation) -> Iterator[Finding]:
-    """Yield volumes whose replica runs on another device, without their data."""
+    """Yield replicas that run on another device than their data."""
     for volume in seen.view.left_behind:
         standing = seen.view.standings.get(volume.node)
         yield Finding(
             kind="data-left-behind",
-            subject=volume.name,
+            subject=volume.slot,
             site=standing.site if standing else "",
             text=volume.summary,
             advice=volume.command,

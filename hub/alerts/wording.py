@@ -13,7 +13,7 @@ MANY: Mapping[Kind, tuple[str, str]] = MappingProxyType(
             "edgectl get nodes",
         ),
         "work-unplaced": ("replicas have no place", "edgectl ps"),
-        "data-left-behind": ("volumes were left behind by replicas", "edgectl doctor"),
+        "data-left-behind": ("replicas run without their data", "edgectl doctor"),
         "disk-filling": ("devices have little disk left", "edgectl get nodes -o wide"),
         "flapping": ("devices or replicas come and go", "edgectl events"),
         "certificate-ending": ("certificates or keys end soon", "edgectl doctor"),

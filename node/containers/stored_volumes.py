@@ -37,6 +37,13 @@ class StoredVolume(Struct, frozen=True):
     """The name that users see."""
     slot: str = ""
     """The owner of an image volume; "" for a named volume."""
+    adopted: str = ""
+    """Podman's name of the data, if it is an anonymous volume of an older release."""
+
+    @property
+    def data(self) -> str:
+        """Return Podman's name of the volume with the data."""
+        return self.adopted or podman_name(self.deployment, self.volume)
 
 
 class PodmanVolume(Struct, frozen=True, rename="pascal"):
@@ -116,7 +123,12 @@ class Inventory:
     def stored(self) -> tuple[StoredVolume, ...]:
         """Return the volumes of all deployments; other programs' are left out."""
         volumes = [
-            StoredVolume(each.deployment, each.name, each.slot)
+            StoredVolume(
+                each.deployment,
+                each.name,
+                each.slot,
+                each.data if each.is_adopted else "",
+            )
             for each in self.image_volumes.values()
         ]
         for name in self.podman.keys() - self.image_volumes.keys():

@@ -5,7 +5,7 @@ in a file of its own. Without the file, the hub infers the replica.
 """
 
 import asyncio
-from collections.abc import Awaitable, Callable, Iterable, Mapping
+from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping
 from contextlib import suppress
 from pathlib import Path
 
@@ -17,6 +17,7 @@ from edge.errors import EdgeError, StoreError
 from edge.model import VolumeStatus
 from edge.names import deployment_of, workload_of
 from edge.placement import volumes
+from node.containers.replica import Container
 from node.containers.stored_volumes import StoredVolume
 from node.device import checksum
 
@@ -33,6 +34,7 @@ def statuses(
     before: Iterable[VolumeStatus],
     deployments: Mapping[str, Deployment],
     slots: Iterable[str],
+    containers: Collection[Container] = (),
 ) -> tuple[VolumeStatus, ...]:
     """Return what to report; ``slots`` are the replicas assigned to this device."""
     users = {(each.deployment, each.volume): each.slot for each in before}
@@ -50,6 +52,8 @@ def statuses(
             if deployment_of(slot) == volume.deployment and workload_of(slot) in names
         ]
         last = users.get((volume.deployment, volume.volume), volume.slot)
+        siblings = [each for each in containers if each.slot == volume.slot]
+        is_mounted = any(volume.data in each.volumes for each in siblings)
         result.append(
             VolumeStatus(
                 deployment=volume.deployment,
@@ -57,6 +61,7 @@ def statuses(
                 slot=using[0] if using and last not in using else last,
                 # A manifest may mount an image's volume by its name.
                 from_image=bool(volume.slot) and not owners,
+                replaced=bool(siblings) and not is_mounted and not owners,
             )
         )
     # If they do not all fit, those of deleted deployments matter least.
@@ -92,6 +97,7 @@ class VolumeInventory:
         self,
         deployments: Mapping[str, Deployment],
         slots: Iterable[str],
+        containers: Collection[Container] = (),
         *,
         activity: object,
         now: float,
@@ -111,7 +117,7 @@ class VolumeInventory:
             self._listed = None
             return self._known
         before = self._known
-        self._known = statuses(stored, before or (), deployments, slots)
+        self._known = statuses(stored, before or (), deployments, slots, containers)
         existing = {(each.deployment, each.volume) for each in stored}
         for volume in before or ():
             if (volume.deployment, volume.volume) not in existing:

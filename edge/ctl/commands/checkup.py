@@ -49,6 +49,8 @@ class Picture(Struct, frozen=True, kw_only=True):
     nodes: tuple[NodeRow, ...] = ()
     replicas: tuple[ReplicaRow, ...] = ()
     left_behind: tuple[LeftBehind, ...] = ()
+    detached: tuple[str, ...] = ()
+    """Image volumes that a rename or a fresh volume put out of use."""
     alerts: tuple[AlertRow, ...] = ()
     quiet: Mapping[str, float] = field(default_factory=dict)
     """Site where somebody works → until when."""
@@ -216,11 +218,13 @@ def _disks(picture: Picture) -> Iterator[Finding]:
 
 def _alerts(picture: Picture) -> Iterator[Finding]:
     """Say what the hub calls wrong; it looks all the time, this is one moment."""
-    for each in picture.alerts[:NAMED_MAX]:
+    # `_volumes` shows these as they are now; an alert outlasts its cause a while.
+    alerts = [each for each in picture.alerts if each.kind != "data-left-behind"]
+    for each in alerts[:NAMED_MAX]:
         text = f"{each.text}, since {tables.moment(each.began_at)}"
         yield warning("alerts", text, each.advice)
-    if len(picture.alerts) > NAMED_MAX:
-        text = f"and {len(picture.alerts) - NAMED_MAX} more"
+    if len(alerts) > NAMED_MAX:
+        text = f"and {len(alerts) - NAMED_MAX} more"
         yield warning("alerts", text, "edgectl alerts")
     for site, until in sorted(picture.quiet.items()):
         text = f"none begins at site {site} until {tables.moment(until)}"
@@ -283,6 +287,12 @@ def _volumes(picture: Picture) -> Iterator[Finding]:
     if len(picture.left_behind) > NAMED_MAX:
         text = f"and {len(picture.left_behind) - NAMED_MAX} more that were left behind"
         yield problem("volumes", text, "edgectl volumes")
+    if picture.detached:
+        text = f"no replica mounts the data in {_named(picture.detached)} any more"
+        advice = (
+            "name the volume in `volumes` of the manifest, or edgectl volumes remove"
+        )
+        yield warning("volumes", text, advice)
 
 
 def _overreach(picture: Picture) -> Iterator[Finding]:

@@ -21,6 +21,7 @@ from edge.ctl.secrets import handout, holders, recipients, registry_logins, seal
 from edge.ctl.secrets.holders import Holders, Rows
 from edge.errors import ConfigError, EdgeError
 from edge.legible import counted
+from edge.placement import left_behind
 from edge.trust import Ledger
 
 MQTT_PORT = 8883
@@ -96,6 +97,9 @@ def _look(opened: Fleet) -> Picture:
         nodes=rows.nodes,
         replicas=rows.replicas,
         left_behind=device_rows.left_behind(rows.nodes, rows.replicas, opened.ledger),
+        detached=left_behind.detached(
+            opened.ledger.deployments, device_rows.nodes(rows.nodes, opened.ledger)
+        ),
         alerts=_alerts(opened),
         quiet=opened.ledger.quiet(opened.now()),
         events=hub.last_events(),

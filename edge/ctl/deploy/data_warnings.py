@@ -20,6 +20,7 @@ def added_to(plan: Plan, ground: Ground, default_failover: Collection[str]) -> P
         *_implicit_failover(ground, default_failover),
         *_moved(ground, plan.changes),
         *_removed(ground, plan.changes),
+        *_unmounted(ground),
         *_split(ground.after, plan.changes),
     )
     return replace(plan, warnings=warnings)
@@ -101,6 +102,20 @@ def _removed(ground: Ground, changes: Collection[Change]) -> Iterator[str]:
                 f"{replica_of(slot)} no longer exists, and the older edge-node on"
                 f" {name} deletes its data in {few(paths)}; upgrade that device first"
             )
+
+
+def _unmounted(ground: Ground) -> Iterator[str]:
+    """Warn where a workload mounts another named volume at a path that had data."""
+    mounted = {name for each in ground.after.workloads for name in volumes.named(each)}
+    targets = {v.target for each in ground.after.workloads for v in each.volumes}
+    for workload in ground.before.workloads if ground.before else ():
+        dropped = volumes.named(workload) - mounted
+        for volume in workload.volumes:
+            if volume.source in dropped and volume.target in targets:
+                yield (
+                    f"{volume.target} no longer has the data of volume {volume.source};"
+                    " that volume stays on its device, see `edgectl volumes`"
+                )
 
 
 def _split(deployment: Deployment, changes: Collection[Change]) -> Iterator[str]:

@@ -80,7 +80,7 @@ NODE = _fields(
     """name id site state address last_seen scheduling approved reporting sealed voucher
     member node_version joined_at schema version device_marks unlimited firewall
     features former_slots""",
-    volumes=_fields("deployment volume slot from_image"),
+    volumes=_fields("deployment volume slot from_image replaced"),
     labels=NAMED,
     revisions=NAMED,
     held=NAMED,

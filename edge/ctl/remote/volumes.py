@@ -15,7 +15,7 @@ from edge.ctl.output import tables, units
 from edge.ctl.output.exits import Ended, Exit, not_found
 from edge.ctl.remote import inquiry
 from edge.legible import few
-from edge.placement.left_behind import LeftBehind
+from edge.placement.left_behind import LeftBehind, detached
 from edge.remote.bodies import KeptVolume, KeptVolumes, ListVolumes, OfVolume
 from edge.trust import Ledger, authority
 
@@ -94,19 +94,7 @@ def with_left_behind(
 ) -> Stock:
     """Return a listing in which data that a replica lost is not called ``unused``."""
     left = {each.name for each in left_behind(listed, nodes, replicas, ledger)}
-    assigned = {row.slot for row in replicas if row.wanted}
-    for node in nodes:
-        for volume in node.volumes or ():
-            deployment = ledger.deployments.get(volume.deployment)
-            if deployment is None or not volume.from_image:
-                continue
-            # Its workload was renamed, or its replica now uses another volume.
-            workloads = {each.name for each in deployment.workloads}
-            if (
-                volume.slot in assigned
-                or names.workload_of(volume.slot) not in workloads
-            ):
-                left.add(f"{volume.deployment}/{volume.volume}@{node.name}")
+    left.update(detached(ledger.deployments, device_rows.nodes(nodes, ledger)))
     rows = (
         replace(row, state=LEFT_BEHIND)
         if row.state == "unused" and row.name in left

@@ -2,10 +2,12 @@ import asyncio
 
 from edge.errors import RuntimeFailure
 from edge.model import VolumeStatus
+from edge.placement import NodeView, left_behind
 from node.containers.stored_volumes import StoredVolume
 from node.desired import volume_inventory
 from node.desired.volume_inventory import VolumeInventory
 from tests.support import builders
+from tests.support.replicas import a_container, a_replica
 from tests.support.stateful import backup, database
 
 NOTES = {"notes": builders.deployment("notes", workloads=(backup(), database()))}
@@ -82,3 +84,13 @@ def test_an_image_volume_that_a_manifest_names_counts_as_named():
     named, other = volume_inventory.statuses(stored, (), NOTES, ["notes/db.1"])
     assert named == USED
     assert (other.slot, other.from_image) == ("notes/old.1", True)
+
+
+def test_a_volume_that_a_fresh_one_replaced_is_reported_and_detached():
+    old = StoredVolume("notes", "db-1-old", "notes/db.1", adopted="0" * 64)
+    new = StoredVolume("notes", "db-1-new", "notes/db.1")
+    for mounted, unmounted in ((old, new), (new, old)):
+        running = a_container(a_replica("notes/db.1"), volumes=(mounted.data,))
+        reported = volume_inventory.statuses([old, new], (), NOTES, [], [running])
+        node = NodeView(name="n1", site="home", volumes=reported)
+        assert left_behind.detached(NOTES, [node]) == (f"notes/{unmounted.volume}@n1",)

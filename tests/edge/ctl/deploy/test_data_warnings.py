@@ -6,7 +6,7 @@ from edge import manifest, placement
 from edge.ctl.deploy import data_warnings, manifests, plan
 from edge.ctl.deploy.impact import Ground
 from edge.ctl.rollout import draining
-from edge.model import VolumeStatus
+from edge.model import Volume, VolumeStatus
 from edge.placement import NodeView
 from tests.support import builders
 from tests.support.stateful import backup, database
@@ -80,3 +80,9 @@ def test_a_label_change_that_evicts_data_is_a_warning(stored, count):
     notes = builders.deployment("notes", workloads=(database(require={"at": "two"}),))
     current = placement.held([notes], {DB: "n1"})
     assert len(draining.evicted(fleet(*stored), current, {"notes": notes})) == count
+
+
+def test_another_volume_at_the_same_path_is_a_warning():
+    typo = database(volumes=(Volume(source="dta", target="/data"),))
+    (warning,) = warnings(typo, before=database(), stored=[NAMED])
+    assert "/data" in warning
