@@ -8,6 +8,7 @@ instead of one built from this checkout.
 import os
 import re
 import shlex
+import shutil
 from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
@@ -18,6 +19,7 @@ from edge.image.content import wheels
 from edge.image.package import build
 from edge.image.package.debian import NODE
 from edge.install import apparmor, packages
+from edge.lab.registry import images
 from tests import test_units
 from tests.support import debian, firmware
 from tests.support.debian import Machine
@@ -41,6 +43,15 @@ trap 'exit 0' TERM
 httpd -p 80 -h /www
 while :; do sleep 1; done
 ''']
+"""
+BARE = """\
+name = "bare"
+
+[workload.bare]
+image = "REGISTRY/bare:1"
+sites = ["shop"]
+failover = "none"
+secrets = { variable = "$PASSWORD", file = "/app/.env" }
 """
 SIGNAL_CHILD = "sleep 600 & kill $!"
 DENY = f"{Path(apparmor.RULES.path).parent}/deny"
@@ -147,6 +158,30 @@ def test_the_device_joins_and_runs_a_workload(device: Device) -> None:
     assert device.shell(app, "cat /run/secrets/key") == "hunter2"
     assert device.shell(app, "wget -q -O - http://app/healthz") == "ok"
     device.shell(app, "busybox nslookup -type=a app.app.internal")
+
+
+def test_image_volumes_and_secrets_work_in_the_sandbox(
+    device: Device, tmp_path
+) -> None:
+    """The image has no /bin/sh, so the daemon mounts a copy of the device's shell."""
+    (tmp_path / "app").mkdir()
+    (tmp_path / "data").mkdir()
+    shutil.copy("/usr/bin/busybox", tmp_path / "app/busybox")
+    command = ("/app/busybox", "sleep", "7200")
+    settings = images.Settings(command=command, volumes=("/data",))
+    images.build(device.lab.layout, tmp_path, "bare:1", settings)
+    for name in ("variable", "file"):
+        secret = ("secret", "set", f"bare/{name}", "--from-file", "-", "--yes")
+        device.lab.edgectl(*secret, given=name)
+    device.deploy(BARE)
+    busybox = ("exec", "bare", "--", "/app/busybox")
+    assert "PASSWORD=variable" in device.lab.edgectl(*busybox, "env").stdout
+    device.lab.edgectl(*busybox, "cp", "/app/.env", "/data/copy")
+    before = device.container("bare")
+    device.deploy(BARE + 'env = { V = "2" }')
+    assert device.container("bare") != before
+    assert device.lab.edgectl(*busybox, "cat", "/data/copy").stdout == "file"
+    device.lab.edgectl("delete", "bare", "--yes")
 
 
 def test_the_running_daemon_cannot_write_to_run(device: Device) -> None:
