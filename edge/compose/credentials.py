@@ -41,6 +41,12 @@ _DIRECTIVE = re.compile(
     rf"^[ \t]*{_NAME}[ \t]+(?![ \t=:]|\S+[ \t]+\S){_VALUE}", re.MULTILINE
 )
 _OPTION = re.compile(rf"(?<!\S)(?P<name>--[\w-]{{2,100}})[ \t]+(?!-){_VALUE}")
+_CALL = re.compile(rf"""\([ \t]*["']{_NAME}["'][ \t]*,[ \t]*{_VALUE}""")
+_ELEMENT = re.compile(r"<(?P<name>[\w.-]{2,100})>(?P<value>[^\s<]{1,200})</")
+_NETRC = re.compile(r"\blogin\s+\S+\s+password\s+\S")
+_HEADER = re.compile(r"\b(?:Bearer|Authorization:[ \t]*Basic)[ \t]+[\w.~+/=-]{8,}")
+_PASSWORD_HASH = re.compile(r"^[^\s:]+:\$(?:\d[aby]?|apr1|y|argon2\w*)\$", re.MULTILINE)
+_WEAK_KEYWORD = re.compile(r"(?:^|_)(?:AUTH|COOKIE|DSN)$")
 _COMMENT = re.compile(r"^[ \t]*(?:#|;|//).*", re.MULTILINE)
 _ENV_FILE = re.compile(r"\.env(?:\.|$)")
 
@@ -54,6 +60,8 @@ def is_credential(name: str, value: str) -> bool:
         return False
     if _SMALL_NUMBER.fullmatch(value):  # TOKEN_TTL=60, but not DB_PASSWORD=123
         return _LAST_KEYWORD.search(words) is not None
+    if _WEAK_KEYWORD.search(words) and len(value) >= SHORTEST:  # not SMTP_AUTH=plain
+        return True
     return _KEYWORD.search(words) is not None
 
 
@@ -87,9 +95,9 @@ def contains_credential(text: str) -> bool:
     if _PRIVATE_KEY.search(text):
         return True
     text = _COMMENT.sub("", text)
-    if _LOGIN.search(text):
+    if any(each.search(text) for each in (_LOGIN, _NETRC, _HEADER, _PASSWORD_HASH)):
         return True
-    patterns = (_ASSIGNMENT, _DIRECTIVE, _OPTION)
+    patterns = (_ASSIGNMENT, _DIRECTIVE, _OPTION, _CALL, _ELEMENT)
     matches = (match for pattern in patterns for match in pattern.finditer(text))
     return any(_is_credential_setting(each["name"], each["value"]) for each in matches)
 

@@ -1,4 +1,4 @@
-"""Warnings about data that a deploy would leave behind."""
+"""Warnings about data that a deploy would leave behind or expose."""
 
 from collections.abc import Collection, Iterator
 
@@ -21,6 +21,7 @@ def added_to(plan: Plan, ground: Ground, default_failover: Collection[str]) -> P
         *_moved(ground, plan.changes),
         *_removed(ground, plan.changes),
         *_unmounted(ground),
+        *_unsealed(ground),
         *_split(ground.after, plan.changes),
     )
     return replace(plan, warnings=warnings)
@@ -116,6 +117,19 @@ def _unmounted(ground: Ground) -> Iterator[str]:
                     f"{volume.target} no longer has the data of volume {volume.source};"
                     " that volume stays on its device, see `edgectl volumes`"
                 )
+
+
+def _unsealed(ground: Ground) -> Iterator[str]:
+    """Warn of variables and files that were secrets, and are now in plain text."""
+    before = ground.before.workloads if ground.before else ()
+    sealed = {each.name: set(each.secrets.values()) for each in before}
+    for workload in ground.after.workloads:
+        plain = {*workload.files, *(f"${name}" for name in workload.env)}
+        if exposed := sorted(plain & sealed.get(workload.name, set())):
+            yield (
+                f"{workload.name}: {few(exposed)} was a secret, and this revision signs"
+                " it in plain text; list it under `secrets` to keep it sealed"
+            )
 
 
 def _split(deployment: Deployment, changes: Collection[Change]) -> Iterator[str]:

@@ -86,3 +86,9 @@ def test_another_volume_at_the_same_path_is_a_warning():
     typo = database(volumes=(Volume(source="dta", target="/data"),))
     (warning,) = warnings(typo, before=database(), stored=[NAMED])
     assert "/data" in warning
+
+
+def test_a_secret_that_becomes_plain_text_is_a_warning():
+    sealed = database(secrets={"note": "/app/note"})
+    plain = database(files={"/app/note": "the old password"})
+    assert any("/app/note" in each for each in warnings(plain, before=sealed))
