@@ -261,7 +261,11 @@ class Traffic:
         One that has just ended has none either, so they are looked at twice.
         """
         plugs = {each.name: each for each in self._cables.plugs if each.address}
-        running = (each for each in self._agent.here.containers if each.is_running)
+        here = self._agent.here
+        changing = {key.removesuffix(ELDER) for key in here.busy}
+        running = (
+            e for e in here.containers if e.is_running and e.slot not in changing
+        )
         missing = {
             each.name: each
             for each in running

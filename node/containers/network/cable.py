@@ -80,6 +80,8 @@ class Places(Struct):
         return self._keep(replica, name, host_name, f"{SUBNET}{number}")
 
     def _keep(self, replica: Replica, name: str, host_name: str, address: str) -> Plug:
+        # It may replace a container of the same name, whose absence is then no news.
+        self._seen -= {name}
         self.taken[name] = plug = Plug(
             name=name,
             address=address,

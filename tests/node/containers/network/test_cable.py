@@ -59,3 +59,14 @@ def test_a_full_device_says_so():
 def test_a_label_tells_the_ports(ports):
     """Podman has no other place for them on a network that it does not know."""
     assert cable.read(cable.spelled(ports)) == ports
+
+
+def test_a_replacement_of_the_same_name_keeps_its_address_and_files():
+    """A secret rotation removes a container and creates one of the same name."""
+    places = Places()
+    places.look([places.allot(a_replica(), "web", "web")])
+    new = places.allot(a_replica(), "web", "web")
+    assert places.look([]) == frozenset()
+    assert places.taken == {"web": new}
+    places.look([new])
+    assert places.look([]) == {"web"}
