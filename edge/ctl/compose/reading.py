@@ -16,6 +16,7 @@ from edge.compose.shapes import Beside, SecretSource
 from edge.ctl.output import terminal, toml
 from edge.errors import ManifestError
 from edge.manifest import Draft, Manifest
+from edge.manifest.reading import TEXT_MAX
 from edge.model import FILE_MAX
 
 USUAL = ("compose", "docker-compose", "stdin")
@@ -30,7 +31,12 @@ def convert(text: str, file: str, beside: Beside, picked: Picked) -> Converted:
     name = Path(file).resolve().parent.name if stem.startswith(USUAL) else stem
     asked = Asked(file=file, name=name, environment=dict(os.environ), picked=picked)
     found = project.convert(text, asked, beside)
-    _told(found, lambda: manifest.parse(toml.manifest(found.content), file=file))
+    written = toml.manifest(found.content)
+    if (size := len(written.encode())) > TEXT_MAX:
+        problem = f"cannot use this: with its env files it converts to {size} bytes"
+        advice = "mount large settings as files instead"
+        raise ManifestError(f"{problem}, at most {TEXT_MAX}; {advice}", file=file)
+    _told(found, lambda: manifest.parse(written, file=file))
     remarks = (*found.remarks, *_unread(file))
     return msgspec.structs.replace(found, remarks=remarks)
 
