@@ -192,6 +192,9 @@ class ReplicaRow(Struct, frozen=True, kw_only=True, gc=False):
         str, Meta(description="where load decides how many: their number and load")
     ] = ""
     job: JobRow | None = None
+    data_left_on: Annotated[
+        str, Meta(description="a device with data of this replica that it runs without")
+    ] = ""
 
 
 class Replicas(Struct, frozen=True, kw_only=True):

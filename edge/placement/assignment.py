@@ -294,10 +294,17 @@ def _keep(fleet: _Fleet, groups: list[_Group]) -> None:
     for _, slot, name, ask in sorted(staying, key=lambda each: each[:2]):
         if fleet.nodes[name].scheduling == "drained" and _holds_data(fleet, ask, slot):
             ask = _tied(ask)  # noqa: PLW2901 - the same question, with one more fact
-        target = locality.requested_move(ask, slot)
-        is_moved = target not in {None, name} and target in fleet.nodes
-        if not is_moved and not fleet.reason(ask, name):
+        if not _is_moved(fleet, ask, slot, name) and not fleet.reason(ask, name):
             fleet.place(slot, ask, name)
+
+
+def _is_moved(fleet: _Fleet, ask: Ask, slot: Slot, name: NodeName) -> bool:
+    """Return whether an operator moves a replica to a device that can take it."""
+    target = locality.requested_move(ask, slot)
+    if target is None or target == name or target not in fleet.nodes:
+        return False
+    anew = fleet.groups[ask.deployment, ask.workload.name].ask
+    return fleet.reason(anew, target) is None
 
 
 def _holds_data(fleet: _Fleet, ask: Ask, slot: Slot) -> bool:

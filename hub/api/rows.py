@@ -35,7 +35,6 @@ from edge.documents import schemas
 from edge.legible import few
 from edge.model import Facts, ReplicaPlace, ReplicaStatus
 from edge.names import (
-    NodeName,
     Slot,
     deployment_of,
     replica_of,
@@ -161,14 +160,11 @@ def replicas(view: FleetView, deployment: str = "") -> tuple[ReplicaRow, ...]:
 def _with_left_behind(
     rows: Iterable[ReplicaRow], volumes: Iterable[LeftBehind]
 ) -> list[ReplicaRow]:
-    """Return the rows, with a reason on each replica that runs without its data."""
-    reasons = {
-        (each.slot, each.runs_on): f"its data was left behind on {each.node}"
-        for each in volumes
-    }
+    """Return the rows; a replica that runs without its data names where that is."""
+    nodes: dict[tuple[str, str], str] = {(e.slot, e.runs_on): e.node for e in volumes}
     return [
-        structs.replace(row, reason="; ".join(filter(None, (row.reason, reason))))
-        if (reason := reasons.get((Slot(row.slot), NodeName(row.node))))
+        structs.replace(row, data_left_on=node)
+        if (node := nodes.get((row.slot, row.node)))
         else row
         for row in rows
     ]

@@ -237,7 +237,7 @@ def test_a_requested_move_returns_a_replica_once(rollout):
     fleet = started(database(failover="available"))
     fleet.take_over(DB, "n3")
     (row,) = rows.replicas(fleet.state.view(NOW), "notes")
-    assert "n1" in row.reason
+    assert row.data_left_on == "n1"
     moved = locality.with_move(database(failover="available"), DB, "n1", 2)
     fleet.deploy(moved, rollout=rollout)
     assert fleet.where(DB) == ["n1"]
@@ -245,3 +245,12 @@ def test_a_requested_move_returns_a_replica_once(rollout):
     fleet.take_over(DB, "n2")
     assert fleet.where(DB) == ["n2"]
     assert locality.without_moves(moved) == database(failover="available")
+
+
+@pytest.mark.parametrize("scheduling", ["cordoned", "drained"])
+def test_a_requested_move_to_an_unavailable_device_changes_nothing(scheduling):
+    fleet = started(database(failover="available"))
+    fleet.take_over(DB, "n3")
+    fleet.node("n1", scheduling=scheduling)
+    fleet.deploy(locality.with_move(database(failover="available"), DB, "n1", 2))
+    assert fleet.where(DB) == ["n3"]

@@ -183,8 +183,11 @@ def test_rows_survive_a_drain(lab: Lab, shared: Database) -> None:
 def test_leave_data_starts_empty_and_doctor_leads_back(lab: Lab, shared: Database):
     node = shared.replica["node"]
     lab.edgectl("node", "drain", node, "--wait", "--leave-data")
-    lab.edgectl("node", "uncordon", node)
     wait(lambda: shared.replica["healthy"], "the empty database")
+    assert node in lab.edgectl("ps", "db").stdout
+    (old,) = [each["volume"] for each in shared.volumes() if each["node"] == node]
+    lab.edgectl("volumes", "reattach", f"db/{old}@{node}", code=1)  # it is drained
+    lab.edgectl("node", "uncordon", node)
     assert shared.replica["node"] != node
     assert shared.states() == {node: "left-behind", shared.replica["node"]: "in-use"}
     return_to_data(lab, shared, node)

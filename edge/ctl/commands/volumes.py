@@ -88,7 +88,7 @@ def reattach(chosen: Chosen, name: str, *, timeout: float | None, yes: bool) -> 
         if not yes and sys.stdin.isatty():
             click.confirm("Move it?", abort=True, err=True)
         delivery.hand_in(opened, draft)
-        watch.until_there(opened, draft.deployment, timeout, allow_unplaced=True)
+        watch.until_there(opened, draft.deployment, timeout, allow_unplaced=False)
 
 
 def _confirm(what: str) -> None:

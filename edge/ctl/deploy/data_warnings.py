@@ -21,6 +21,7 @@ def added_to(plan: Plan, ground: Ground, default_failover: Collection[str]) -> P
         *_moved(ground, plan.changes),
         *_removed(ground, plan.changes),
         *_unmounted(ground),
+        *_nested(ground),
         *_unsealed(ground),
         *_split(ground.after, plan.changes),
     )
@@ -117,6 +118,18 @@ def _unmounted(ground: Ground) -> Iterator[str]:
                     f"{volume.target} no longer has the data of volume {volume.source};"
                     " that volume stays on its device, see `edgectl volumes`"
                 )
+
+
+def _nested(ground: Ground) -> Iterator[str]:
+    """Warn of a volume that is mounted above the path where its image keeps data."""
+    for workload in ground.after.workloads:
+        for path in ground.image_volumes.get(workload.name, ()):
+            for volume in workload.volumes:
+                if path.startswith(f"{volume.target}/") and not volume.read_only:
+                    yield (
+                        f"{workload.name}: {path} is a VOLUME of its image, so its data"
+                        f" is in a separate volume and not in {volume.source}"
+                    )
 
 
 def _unsealed(ground: Ground) -> Iterator[str]:

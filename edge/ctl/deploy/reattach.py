@@ -9,7 +9,7 @@ from msgspec.structs import replace
 from edge import placement
 from edge.ctl.deploy import drafting
 from edge.ctl.deploy.drafting import Content, Draft
-from edge.ctl.fleet.fleet import Fleet
+from edge.ctl.fleet.fleet import DEVICES, Fleet
 from edge.ctl.output.exits import Ended, Exit
 from edge.names import deployment_of, workload_of
 from edge.placement import Load, locality
@@ -20,6 +20,7 @@ def draft(opened: Fleet, volume: LeftBehind) -> Draft:
     """Return the next revision; raise `Ended` if it would not move the replica."""
     name = deployment_of(volume.slot)
     current = opened.ledger.deployments[name]
+    opened.fetch(*DEVICES)  # listing volumes fetched their keys, but not their labels
     rows = drafting.learn(opened, name, current.workloads)
     problem = f"cannot reattach {volume.name}"
     if any(
@@ -54,6 +55,9 @@ def draft(opened: Fleet, volume: LeftBehind) -> Draft:
 def _refusal(drafted: Draft, volume: LeftBehind) -> str:
     """Return why the device of a volume cannot take its replica."""
     load, deployment = Load(), drafted.deployment
+    scheduling = drafted.ground.nodes[volume.node].scheduling
+    if scheduling != "active":
+        return f"it is {scheduling}, so run `edgectl node uncordon {volume.node}` first"
     for slot, held in drafted.ground.others.items():
         if held.node == volume.node:
             load.add(slot, held.workload)

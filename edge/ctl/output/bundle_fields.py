@@ -96,7 +96,7 @@ NODE = _fields(
 )
 REPLICA = _fields(
     """deployment workload replica revision node site state healthy address since slot
-    term restarts device wanted scale""",
+    term restarts device wanted scale data_left_on""",
     reason=MESSAGE,
     job=JOB,
 )

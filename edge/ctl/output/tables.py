@@ -179,9 +179,11 @@ def _column(title: str, *texts: str) -> list[str]:
 
 
 def _why(row: ReplicaRow) -> str:
+    note = units.restarted(row.reason, row.restarts)
     if row.healthy and row.state not in BETWEEN_RUNS:
-        return row.scale
-    return units.restarted(row.reason, row.restarts)
+        note = row.scale
+    left = f"its data was left behind on {row.data_left_on}" if row.data_left_on else ""
+    return "; ".join(filter(None, (note, left)))
 
 
 def _state(row: ReplicaRow) -> str:

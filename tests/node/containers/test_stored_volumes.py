@@ -60,7 +60,7 @@ def test_named_image_and_adopted_volumes_are_listed_and_nothing_else():
     assert Inventory(listed).stored() == (
         StoredVolume("web", "files"),
         StoredVolume("web", "v1", SLOT),
-        StoredVolume("web", "v2", SLOT),
+        StoredVolume("web", "v2", SLOT, ANONYMOUS),
     )
 
 
