@@ -76,9 +76,13 @@ def ask(box, container):
                 podman=box.url,
                 carriers=set(),
                 host=SimpleNamespace(fleet="f"),
-                agent=SimpleNamespace(places={}, replica={}.get, older=tuple),
+                agent=SimpleNamespace(
+                    places={}, replica={}.get, replicas=tuple, older=tuple, revisions={}
+                ),
             ),
-            found=SimpleNamespace(id=container, slot=SLOT, is_running=True),
+            found=SimpleNamespace(
+                id=container, slot=SLOT, deployment="web", version=1, is_running=True
+            ),
         )
         await serve(call, stream)
         return stream

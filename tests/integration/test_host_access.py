@@ -482,5 +482,6 @@ def test_it_is_seen_how_busy_the_device_is(fleet):
     wait(told, "figures of the device", within=180)  # it tells them each minute
     wait(lambda: told("till"), "figures of till", within=180)
     assert "n1" in fleet.edgectl("top", "-l", "site=lab", "-o", "wide").stdout
-    assert [row["workload"] for row in fleet.rows("top", "n1")] == ["till"]
+    workloads = {row["workload"] for row in fleet.rows("top", "n1")}
+    assert workloads - {"front", "web"} == {"till"}  # those two are of `private`
     assert "cannot find" in fleet.edgectl("top", "nobody", code=3).stderr

@@ -9,6 +9,7 @@ from contextlib import asynccontextmanager
 import pytest
 
 from edge.model import MESSAGE_MAX
+from edge.services.egress import EgressPolicy
 from node.functions.listening import Listening
 from node.functions.places import BrokerPlace
 from node.runs.inbox import Inbox
@@ -34,6 +35,7 @@ async def listening(port: int, inbox: Inbox) -> AsyncIterator[list[str]]:
         topic="press",
         inbox=inbox,
         where=lambda: BrokerPlace(HOST, port),
+        route=EgressPolicy(has_host_access=True).route,
         came=lambda: None,
         says=said.append,
     )
