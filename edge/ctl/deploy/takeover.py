@@ -9,6 +9,7 @@ from collections.abc import Iterable
 from edge.documents import Deployment
 from edge.legible import few
 from edge.model import Workload
+from edge.placement import volumes
 
 
 def warning(before: Deployment | None, after: Deployment) -> str:
@@ -26,5 +27,4 @@ def warning(before: Deployment | None, after: Deployment) -> str:
 
 
 def _named_volumes(workloads: Iterable[Workload]) -> set[str]:
-    sources = (volume.source for workload in workloads for volume in workload.volumes)
-    return {source for source in sources if not source.startswith("/")}
+    return {name for workload in workloads for name in volumes.named(workload)}
