@@ -216,6 +216,7 @@ class Api:
         if requests.DEPLOYING in request.headers:
             self._desk.agenda.is_deploying.set()
         prefix, after = (requests.text(request, name) for name in ("prefix", "after"))
+        await self._desk.roll_back()  # or edgectl would keep a revision that is lost
         found, following = self._desk.state.shelf.page(prefix, after)
         body = envelope.bundle(each.envelope for each in found)
         headers = {"Tutti-Next": following} if following else {}

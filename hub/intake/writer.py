@@ -235,6 +235,12 @@ class Desk:
         async with self._turn():
             yield self.state
 
+    async def roll_back(self) -> None:
+        """Drop from memory what a failed commit left there, if there was one."""
+        if self._is_stale:
+            async with self._turn():
+                pass
+
     def tell(self, kind: str, subject: str, text: str, **parts: Unpack[Parts]) -> None:
         """Remember an event; it is written with the next flush."""
         self.backlog.tell(kind, subject, text, self.clock(), **parts)
