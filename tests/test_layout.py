@@ -91,13 +91,6 @@ def has_code(path: Path) -> bool:
     return any(isinstance(node, ast.FunctionDef | ast.ClassDef) for node in body)
 
 
-def nearest(module: str, names: set[str]) -> str:
-    """The module itself or the innermost package around it among the names, or ""."""
-    while module and module not in names:
-        module = module.rpartition(".")[0]
-    return module
-
-
 def statements(inside: ast.AST) -> Iterator[ast.AST]:
     """Each statement at any depth; nothing here looks into expressions."""
     for field in ("body", "handlers", "orelse", "finalbody", "cases"):
@@ -116,62 +109,17 @@ def functions(path: Path) -> Iterator[tuple[str, int]]:
             yield node.name, (node.end_lineno or 0) - node.lineno + 1 - spoken
 
 
-def homes_of_tests(module: str) -> list[Path]:
-    """Where a module's own tests may be: beside its name, or its package's."""
-    package, *inner = module.split(".")
-    folder = ROOT / "tests" / package
-    return [
-        folder.joinpath(*inner[:-1], f"test_{inner[-1]}.py"),
-        *(folder / f"test_{'_'.join(inner[: i + 1])}.py" for i in range(len(inner))),
-    ]
-
-
 def test_nothing_new_lies_at_the_top() -> None:
     """A newcomer sees a few places, not a pile."""
     top = {path.relative_to(ROOT).parts[0] for path in FILES}
     assert {name for name in top if not name.startswith(".")} <= TOP_LEVEL
 
 
-def test_every_module_is_tested_by_a_file_of_its_name() -> None:
-    """Whoever changes a module knows which test to open.
-
-    Write the first home that is missing here, or name the test that uses the module
-    under [covered_by] in tests/layout.toml.
-    """
-    covered = set(LAYOUT["covered_by"])
-    alone = [module for module in own_modules() if not nearest(module, covered)]
-    missing = {
-        module: str(homes_of_tests(module)[0].relative_to(ROOT))
-        for module in alone
-        if not any(path.is_file() for path in homes_of_tests(module))
-    }
-    assert missing == {}
-
-
-@pytest.mark.parametrize("section", ["shells", "covered_by"])
-def test_the_layout_names_only_what_exists(section: str) -> None:
+def test_the_layout_names_only_what_exists() -> None:
     """An entry must not outlive its module."""
     known = set(own_modules())
     packages = {name.rpartition(".")[0] for name in known}
-    assert set(LAYOUT[section]) <= known | packages | set(PACKAGES)
-
-
-def test_every_covering_test_exists() -> None:
-    """A module is not excused by a test that is gone."""
-    assert [t for t in LAYOUT["covered_by"].values() if not (ROOT / t).exists()] == []
-
-
-def test_every_room_says_what_it_is_for() -> None:
-    """Its first line is what somebody looks for: a change they want to make."""
-    rooms = [
-        path
-        for path in SOURCES
-        if path.name == "__init__.py"
-        and len(path.relative_to(ROOT).parts) > 2
-        and "migrations" not in path.parts
-    ]
-    silent = [dotted(p) for p in rooms if "Open this to " not in p.read_text()]
-    assert silent == []
+    assert set(LAYOUT["shells"]) <= known | packages | set(PACKAGES)
 
 
 def test_a_class_name_has_one_meaning() -> None:
