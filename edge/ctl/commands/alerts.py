@@ -6,9 +6,9 @@ from collections.abc import Iterable, Sequence
 import click
 
 from edge.api.alerts import AlertRow
-from edge.ctl.commands import listing
-from edge.ctl.commands.listing import Listing
+from edge.ctl import listing
 from edge.ctl.fleet.fleet import open_fleet
+from edge.ctl.listing import Listing
 from edge.ctl.options import Chosen, shared
 from edge.ctl.output import tables, terminal
 

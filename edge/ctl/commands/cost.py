@@ -7,12 +7,10 @@ from edge.ctl.fleet.fleet import open_fleet
 from edge.ctl.options import NODES, Chosen, shared
 from edge.ctl.output import tables, terminal, units
 from edge.ctl.output.exits import not_found
-from edge.model import MIB
 
 MONTH = 30 * 24 * 3600.0
 SHORTEST = 600.0
 """Seconds to go by at least: the first minutes of a device are not like a month."""
-KIB = 1024
 TITLES = ("RECEIVED", "SENT", "A MONTH", "WRITTEN", "A MONTH")
 
 
@@ -53,7 +51,7 @@ def _one(row: CostRow, found: Costs, now: float) -> str:
     counted_for = now - found.counted_at
     if row.features:
         said = [
-            (name, _size(size), _monthly(size, counted_for))
+            (name, units.rough(size), _monthly(size, counted_for))
             for name, size in row.features.items()
         ]
         title = f"what hub and device said to each other in {units.span(counted_for)}"
@@ -63,19 +61,14 @@ def _one(row: CostRow, found: Costs, now: float) -> str:
 
 def _cells(cost: CostRow | WorkloadCost, measured_for: float) -> tuple[str, ...]:
     return (
-        _size(cost.received),
-        _size(cost.sent),
+        units.rough(cost.received),
+        units.rough(cost.sent),
         _monthly(cost.received + cost.sent, measured_for),
-        _size(cost.written),
+        units.rough(cost.written),
         _monthly(cost.written, measured_for),
     )
 
 
 def _monthly(size: float, measured_for: float) -> str:
     """Return what it comes to in a month, "" where there is nothing to go by."""
-    return _size(size * MONTH / measured_for) if measured_for >= SHORTEST else ""
-
-
-def _size(count: float) -> str:
-    """Return bytes roughly; a device on a metered line sends few in a day."""
-    return units.about(int(count)) if count >= MIB else f"{count / KIB:.0f} KiB"
+    return units.rough(size * MONTH / measured_for) if measured_for >= SHORTEST else ""

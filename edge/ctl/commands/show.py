@@ -8,10 +8,11 @@ import click
 
 from edge.api.deployments import DeploymentRow
 from edge.api.nodes import NodeRow, ReplicaRow
-from edge.ctl.commands import listing, maintenance
-from edge.ctl.commands.listing import Listing
+from edge.ctl import listing
+from edge.ctl.commands import maintenance
 from edge.ctl.fleet import early, strangers
 from edge.ctl.fleet.fleet import DEVICES, Fleet, open_fleet
+from edge.ctl.listing import Listing
 from edge.ctl.options import DEPLOYMENTS, SELECTOR, Chosen, shared
 from edge.ctl.output import tables, terminal
 from edge.documents import Deployment

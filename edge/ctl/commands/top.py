@@ -6,12 +6,13 @@ from collections.abc import Callable, Iterable
 import click
 
 from edge.api.nodes import ReplicaRow
-from edge.ctl.commands import listing, show
-from edge.ctl.commands.listing import Ask, Listing
+from edge.ctl import listing
+from edge.ctl.commands import show
 from edge.ctl.commands.show import LABELS, Selectors
 from edge.ctl.fleet import usage
 from edge.ctl.fleet.fleet import Fleet, open_fleet
 from edge.ctl.fleet.usage import DeviceUse, Use, WorkloadUse
+from edge.ctl.listing import Ask, Listing
 from edge.ctl.options import DEPLOYMENTS, Chosen, shared
 from edge.ctl.output.exits import Ended
 from edge.ctl.remote import calling, targets

@@ -6,13 +6,16 @@ send the browser elsewhere nor set cookies.
 """
 
 import html
+import ipaddress
 import secrets
+import sys
 from collections.abc import Callable, Iterable
 from http import HTTPStatus
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from pathlib import Path
 from threading import BoundedSemaphore, Lock
 
-from edge.ctl.dashboard import gate, peers
+from edge.ctl.dashboard import gate
 from edge.ctl.dashboard.gate import ENTER, BrowserRequest, Gate
 from edge.ctl.hub.api import NOT_MODIFIED, Hub
 from edge.errors import ConfigError, EdgeError, RequestError
@@ -33,6 +36,10 @@ LINK_NEEDED = (
     "It opens by a link that is good once. Run <code>edgectl dashboard</code> for a "
     "new one."
 )
+TCP_TABLE = Path("/proc/net/tcp")
+LOCAL_COLUMN, REMOTE_COLUMN, UID_COLUMN = 1, 2, 7
+TCP_TABLE_READS = 3
+"""How often to read the table: it may lack a line if it changes during a read."""
 
 
 class Server(ThreadingHTTPServer):
@@ -108,7 +115,7 @@ class _Browser(BaseHTTPRequestHandler):
         if not self.server.places.acquire(blocking=False):
             return
         client, server = self.client_address, self.connection.getsockname()
-        self._user = peers.user(client[:2], server[:2])
+        self._user = peer_uid(client[:2], server[:2])
         try:
             super().handle()
         finally:
@@ -224,3 +231,35 @@ class _Browser(BaseHTTPRequestHandler):
 
 def _secret() -> str:
     return secrets.token_urlsafe(SECRET_BYTES)
+
+
+def peer_uid(client: tuple[str, int], server: tuple[str, int]) -> int | None:
+    """Return the uid of the local process that connected, or None if unknown."""
+    for _ in range(TCP_TABLE_READS):
+        try:
+            uid = find_uid(TCP_TABLE.read_text(), client, server)
+        except OSError:
+            return None
+        if uid is not None:
+            return uid
+    return None
+
+
+def find_uid(
+    table: str, client: tuple[str, int], server: tuple[str, int]
+) -> int | None:
+    """Return the uid that owns the client's socket in /proc/net/tcp; see proc(5)."""
+    ends = [_proc_address(*client), _proc_address(*server)]
+    for fields in map(str.split, table.splitlines()[1:]):
+        if (
+            len(fields) > UID_COLUMN
+            and fields[LOCAL_COLUMN : REMOTE_COLUMN + 1] == ends
+        ):
+            return int(fields[UID_COLUMN])
+    return None
+
+
+def _proc_address(host: str, port: int) -> str:
+    """Format an address as /proc/net/tcp does: hexadecimal, in host byte order."""
+    number = int.from_bytes(ipaddress.IPv4Address(host).packed, sys.byteorder)
+    return f"{number:08X}:{port:04X}"

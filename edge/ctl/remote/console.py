@@ -1,5 +1,6 @@
 """This machine's terminal, for a program that runs on a device."""
 
+import codecs
 import os
 import shutil
 import signal
@@ -11,13 +12,41 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from typing import BinaryIO
 
-from edge.ctl.output.harmless import Harmless
 from edge.ctl.remote.stream import Stream
 from edge.errors import EdgeError, StoreError
+from edge.legible import INSTEAD
 from edge.remote import terminal
 from edge.remote.bodies import Size
 
 READ = 8 * 1024  # bytes; a paste, or a part of a file
+ALLOWED_CONTROLS = frozenset("\n\t")
+
+
+class OutputSanitizer:
+    """Replaces control characters in a container's output, chunk by chunk.
+
+    Escape sequences could move the cursor, change colours or make the terminal type
+    something. Only ``exec -t`` passes them through.
+    """
+
+    def __init__(self) -> None:
+        """Begin between two characters."""
+        self._decoder = codecs.getincrementaldecoder("utf-8")("replace")
+
+    def clean(self, content: bytes) -> bytes:
+        """Return the next part; a character that is cut waits for its rest."""
+        return self._marked(self._decoder.decode(content))
+
+    def rest(self) -> bytes:
+        """Return what is left at the end."""
+        return self._marked(self._decoder.decode(b"", final=True))
+
+    def _marked(self, text: str) -> bytes:
+        text = text.replace("\r\n", "\n")
+        shown = (
+            e if e.isprintable() or e in ALLOWED_CONTROLS else INSTEAD for e in text
+        )
+        return "".join(shown).encode()
 
 
 def size() -> Size:
@@ -74,7 +103,7 @@ def show(stream: Stream, *, is_raw: bool) -> int:
     """
     places = {terminal.OUTPUT: sys.stdout.buffer, terminal.ERRORS: sys.stderr.buffer}
     cleaners = {
-        kind: Harmless()
+        kind: OutputSanitizer()
         for kind, place in places.items()
         if place.isatty() and not is_raw
     }

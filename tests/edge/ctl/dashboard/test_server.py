@@ -1,6 +1,8 @@
 """The server on the loopback, asked as browsers ask, before an invented hub."""
 
 import http.client
+import os
+import socket
 import threading
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -9,7 +11,7 @@ from typing import Any
 import pytest
 
 from edge.ctl.dashboard import server
-from edge.ctl.dashboard.server import Server
+from edge.ctl.dashboard.server import Server, find_uid, peer_uid
 from edge.ctl.hub.web import Reply
 from edge.errors import RequestError, Unreachable
 from edge.web import pages
@@ -172,3 +174,23 @@ def test_a_hub_that_is_gone_is_said_to_be() -> None:
             browser.get("/live/")
         hub.fails = RequestError(404, "not-found", "cannot ask the hub: no such page")
         assert browser.get("/nodes/gone")[0] == 404
+
+
+def test_the_kernel_says_whose_connection_it_is() -> None:
+    """By both ends: ports are used again."""
+    with socket.create_server(("127.0.0.1", 0)) as listening:
+        address = listening.getsockname()
+        with socket.create_connection(address) as client:
+            accepted, there = listening.accept()
+            with accepted:
+                assert client.getsockname() == there
+                assert peer_uid(there, address) == os.getuid()
+                assert peer_uid(there, (address[0], address[1] - 1)) is None
+
+
+def test_a_line_that_is_cut_off_is_nobodys() -> None:
+    """The table is the kernel's, and was read in pieces."""
+    assert find_uid("", ("127.0.0.1", 1), ("127.0.0.1", 2)) is None
+    assert (
+        find_uid("head\n 0: 0100007F:0001", ("127.0.0.1", 1), ("127.0.0.1", 2)) is None
+    )

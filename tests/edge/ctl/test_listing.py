@@ -2,8 +2,8 @@
 
 import pytest
 
-from edge.ctl.commands import listing
-from edge.ctl.commands.listing import Listing
+from edge.ctl import listing
+from edge.ctl.listing import Listing
 from edge.ctl.options import Chosen
 
 

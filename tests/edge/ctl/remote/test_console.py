@@ -3,18 +3,18 @@
 from hypothesis import given
 from hypothesis import strategies as st
 
-from edge.ctl.output.harmless import KEPT, Harmless
+from edge.ctl.remote.console import ALLOWED_CONTROLS, OutputSanitizer
 
 
 def test_lines_and_letters_stay():
     """What a program prints for people is for people."""
     text = "día 1\n\tnaïve – ok\n".encode()
-    assert Harmless().clean(text) == text
+    assert OutputSanitizer().clean(text) == text
 
 
 def test_orders_to_a_terminal_go():
     """A title, a colour, an emptied screen."""
-    said = Harmless().clean(b"\x1b]0;me\x07\x1b[31mred\r\n\x9b2J")
+    said = OutputSanitizer().clean(b"\x1b]0;me\x07\x1b[31mred\r\n\x9b2J")
     assert b"\x1b" not in said
     assert b"red\n" in said
 
@@ -23,7 +23,7 @@ def test_orders_to_a_terminal_go():
 def test_a_character_may_be_cut(text, at):
     """Pieces end anywhere."""
     content = text.encode()
-    whole, parts = Harmless(), Harmless()
+    whole, parts = OutputSanitizer(), OutputSanitizer()
     if "\r\n" in text:
         return
     found = parts.clean(content[:at]) + parts.clean(content[at:]) + parts.rest()
@@ -33,6 +33,6 @@ def test_a_character_may_be_cut(text, at):
 @given(st.binary())
 def test_nothing_that_acts_is_left(content):
     """Whatever a stranger thinks of."""
-    cleaner = Harmless()
+    cleaner = OutputSanitizer()
     shown = (cleaner.clean(content) + cleaner.rest()).decode()
-    assert all(each.isprintable() or each in KEPT for each in shown)
+    assert all(each.isprintable() or each in ALLOWED_CONTROLS for each in shown)
