@@ -1,1 +1,1 @@
-"""Open this to change tables, progress, exit codes and what a terminal shows."""
+"""Terminal output of edgectl: tables, progress, units and exit codes."""

@@ -1,4 +1,4 @@
-"""A progress bar for whoever waits at a terminal, a line for each step otherwise."""
+"""A progress bar on a terminal, or one line for each step elsewhere."""
 
 import sys
 from collections.abc import Callable, Iterator
@@ -11,17 +11,17 @@ from edge.legible import plain
 
 Report = Callable[[str, float], None]
 STEPS = 1000
-"""What the bar counts to; finer than any terminal is wide."""
+"""The resolution of the bar; finer than any terminal is wide."""
 WIDTH = 24
 LONGEST = 40
-"""Characters of what is being done; names of packages are longer."""
+"""Characters shown of the current step; package names can be longer."""
 
 
 @contextmanager
 def shown(label: str) -> Iterator[Report]:
-    """Give a function that is told what is done, and how much of all: 0 to 1."""
+    """Yield a callback that takes the current step and the progress from 0 to 1."""
     if not sys.stderr.isatty():
-        yield _lines()
+        yield _line_reporter()
         return
     with click.progressbar(
         length=STEPS,
@@ -37,14 +37,14 @@ def shown(label: str) -> Iterator[Report]:
         yield report
 
 
-def _lines() -> Report:
-    """Say each kind of step once: the log of a script stays short."""
-    said: set[str] = set()
+def _line_reporter() -> Report:
+    """Return a callback that prints each kind of step once, to keep logs short."""
+    printed: set[str] = set()
 
     def report(what: str, _share: float) -> None:
         kind = what.partition(" ")[0]
-        if kind and kind not in said:
-            said.add(kind)
+        if kind and kind not in printed:
+            printed.add(kind)
             terminal.tell(what)
 
     return report

@@ -203,4 +203,4 @@ FILES: Mapping[str, Rule] = {
     "refusals.json": NAMED,
     "devices.json": Entries(DEVICE),
 }
-"""Name of a file in the bundle → what may go into it."""
+"""File name in the bundle → the fields that it may contain."""

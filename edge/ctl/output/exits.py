@@ -1,6 +1,6 @@
-"""How a command ends: one number for each way, and which error means which.
+"""The exit codes of edgectl, and which error maps to which.
 
-The numbers are part of the interface (docs/edgectl.md); scripts decide by them.
+The numbers are a stable interface (docs/edgectl.md) that scripts depend on.
 """
 
 import enum
@@ -18,7 +18,7 @@ from edge.errors import (
 
 
 class Exit(enum.IntEnum):
-    """What edgectl returns to the shell."""
+    """An exit code of edgectl."""
 
     OK = 0
     FAILURE = 1
@@ -30,22 +30,22 @@ class Exit(enum.IntEnum):
     TIMED_OUT = 7
     OVERTAKEN = 8
     INTERRUPTED = 130
-    """What shells say for SIGINT: 128 + 2."""
+    """The shell's convention for SIGINT: 128 + 2."""
 
 
 MEANINGS = {
-    Exit.OK: "done",
+    Exit.OK: "success",
     Exit.FAILURE: "failure",
-    Exit.USAGE: "wrong usage",
+    Exit.USAGE: "usage error",
     Exit.NOT_FOUND: "not found",
     Exit.NOT_ALLOWED: "not allowed",
     Exit.UNREACHABLE: "hub unreachable",
-    Exit.ROLLOUT_FAILED: "rollout failed or taken back",
-    Exit.TIMED_OUT: "timed out (it goes on)",
-    Exit.OVERTAKEN: "someone else was first",
-    Exit.INTERRUPTED: "interrupted (what was handed in goes on)",
+    Exit.ROLLOUT_FAILED: "rollout failed or rolled back",
+    Exit.TIMED_OUT: "timed out (the change continues)",
+    Exit.OVERTAKEN: "conflict with a newer change",
+    Exit.INTERRUPTED: "interrupted (submitted changes continue)",
 }
-# HTTP: 401 and 403 refuse a person, 404 a name, 409 a number that was used already.
+# HTTP 401 and 403 reject a caller, 404 a name, 409 a version that was used already.
 BY_STATUS = {
     401: Exit.NOT_ALLOWED,
     403: Exit.NOT_ALLOWED,
@@ -54,17 +54,17 @@ BY_STATUS = {
 }
 
 
-class Ended(EdgeError):  # noqa: N818 - an end, not always an error
-    """A command ends with a code of its own and a sentence that says why."""
+class Ended(EdgeError):  # noqa: N818 - not always an error
+    """Ends a command with a specific exit code and a message."""
 
     def __init__(self, code: Exit, problem: str) -> None:
-        """Keep the code beside the sentence."""
+        """Store the exit code with the message."""
         super().__init__(problem)
         self.code = code
 
 
 def code_of(error: EdgeError) -> Exit:
-    """Return the number an error ends the command with."""
+    """Return the exit code for an error."""
     match error:
         case Ended():
             return error.code
@@ -81,21 +81,21 @@ def code_of(error: EdgeError) -> Exit:
 
 
 def not_found(problem: str) -> Ended:
-    """Return the end of a command that was given a name nobody carries."""
+    """Return the error for a name that does not exist (exit code 3)."""
     return Ended(Exit.NOT_FOUND, problem)
 
 
 @contextmanager
 def first_call() -> Iterator[None]:
-    """Say what to look at where nobody answers at an address that was just typed."""
+    """Add a hint to the error if a hub address that was just typed is unreachable."""
     try:
         yield
     except Unreachable as error:
-        advice = "see that the address is right and that `edge-hub` runs there"
+        advice = "check the address, and that `edge-hub` is running there"
         raise Ended(Exit.UNREACHABLE, f"{error}; {advice}") from error
 
 
 def epilogue() -> str:
-    """Return the line of `edgectl --help` that explains the numbers."""
-    said = ", ".join(f"{code.value} {text}" for code, text in MEANINGS.items())
-    return f"Exit codes: {said}."
+    """Return the line of `edgectl --help` that lists the exit codes."""
+    codes = ", ".join(f"{code.value} {text}" for code, text in MEANINGS.items())
+    return f"Exit codes: {codes}."

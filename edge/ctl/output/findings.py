@@ -1,4 +1,4 @@
-"""One thing that was looked at, and what to do about it: how edgectl says that."""
+"""Results of diagnostic checks, as `edgectl doctor` and `net why` print them."""
 
 from collections.abc import Iterable
 from typing import Literal
@@ -12,7 +12,7 @@ SUBJECT = 12
 
 
 class Finding(Struct, frozen=True, kw_only=True):
-    """One thing that was looked at; ``advice`` is empty when nothing is to be done."""
+    """The result of one check; ``advice`` is empty if no action is needed."""
 
     level: Level
     subject: str
@@ -21,30 +21,30 @@ class Finding(Struct, frozen=True, kw_only=True):
 
 
 def problem(subject: str, text: str, advice: str) -> Finding:
-    """Return a finding that keeps something from working."""
+    """Return a finding for something that is broken now."""
     return Finding(level="problem", subject=subject, text=text, advice=advice)
 
 
 def warning(subject: str, text: str, advice: str) -> Finding:
-    """Return a finding that will keep something from working."""
+    """Return a finding for something that will break later."""
     return Finding(level="warning", subject=subject, text=text, advice=advice)
 
 
 def fine(subject: str, text: str, advice: str = "") -> Finding:
-    """Return a finding that nothing is wrong."""
+    """Return a finding for a check that passed."""
     return Finding(level="ok", subject=subject, text=text, advice=advice)
 
 
-def problems(found: Iterable[Finding]) -> int:
-    """Return how many of them keep something from working."""
-    return sum(each.level == "problem" for each in found)
+def problems(findings: Iterable[Finding]) -> int:
+    """Return how many findings have the level ``problem``."""
+    return sum(each.level == "problem" for each in findings)
 
 
-def lines(found: Iterable[Finding]) -> str:
-    """Return them for people."""
-    return "\n".join(map(_line, found))
+def lines(findings: Iterable[Finding]) -> str:
+    """Format findings for a terminal."""
+    return "\n".join(map(_line, findings))
 
 
-def _line(found: Finding) -> str:
-    advice = f"\n  {'':{SUBJECT}} → {found.advice}" if found.advice else ""
-    return f"{MARKS[found.level]} {found.subject:{SUBJECT}} {found.text}{advice}"
+def _line(finding: Finding) -> str:
+    advice = f"\n  {'':{SUBJECT}} → {finding.advice}" if finding.advice else ""
+    return f"{MARKS[finding.level]} {finding.subject:{SUBJECT}} {finding.text}{advice}"

@@ -1,7 +1,7 @@
-"""A picture on a terminal that is drawn over itself, and a log where there is none.
+"""Live progress: redrawn in place on a terminal, or appended as a log elsewhere.
 
-What does not fit is counted, not scrolled: a screen that moves cannot be read. Every
-line is cut to the width, because a line that wraps would be drawn over by one too few.
+Lines that do not fit are counted, not scrolled, because a moving screen is unreadable.
+Every line is truncated to the width: a wrapped line would break the redraw.
 """
 
 import sys
@@ -17,36 +17,36 @@ CUT = "…"
 
 
 class View(Protocol):
-    """Where a rollout is shown."""
+    """A display for the progress of a rollout."""
 
     @property
     def is_live(self) -> bool:
-        """Return whether it shows time passing."""
+        """Return whether the view is redrawn as time passes."""
 
     def show(self, picture: Sequence[str], news: Sequence[str]) -> None:
-        """Show the state: ``picture`` is all of it, ``news`` what a log says."""
+        """Display the state: a terminal draws ``picture``, a log prints ``news``."""
 
 
 class Log:
-    """Lines on stderr, each when it is new."""
+    """Prints each new progress line to stderr."""
 
     is_live = False
 
-    def __init__(self, tell: Callable[[str], None] = terminal.tell) -> None:
-        """Begin with nothing said."""
-        self._tell = tell
-        self._said: frozenset[str] = frozenset()
+    def __init__(self, print_line: Callable[[str], None] = terminal.tell) -> None:
+        """Start with no lines printed."""
+        self._print_line = print_line
+        self._printed: frozenset[str] = frozenset()
 
     def show(self, picture: Sequence[str], news: Sequence[str]) -> None:  # noqa: ARG002
         """Print the lines that were not there the last time."""
         for line in news:
-            if line not in self._said:
-                self._tell(f"  {line}")
-        self._said = frozenset(news)
+            if line not in self._printed:
+                self._print_line(f"  {line}")
+        self._printed = frozenset(news)
 
 
 class Screen:
-    """A terminal, drawn over; what is drawn last stays."""
+    """Redraws progress in place on a terminal; the last frame stays visible."""
 
     is_live = True
 
@@ -61,9 +61,11 @@ class Screen:
         self._drawn = 0
 
     def show(self, picture: Sequence[str], news: Sequence[str]) -> None:  # noqa: ARG002
-        """Draw the picture where the last one was."""
+        """Draw the new frame over the previous one."""
         columns, rows = self._size()
-        lines = [_cut(plain(line), columns) for line in fitted(picture, rows - MARGIN)]
+        lines = [
+            _truncate(plain(line), columns) for line in fitted(picture, rows - MARGIN)
+        ]
         up = UP.format(self._drawn) if self._drawn else ""
         self._out.write(f"{up}{CLEAR}" + "".join(f"{line}\n" for line in lines))
         self._out.flush()
@@ -71,17 +73,17 @@ class Screen:
 
 
 def view() -> View:
-    """Return where people look: their terminal, or a log of what is new."""
+    """Return a `TerminalView` if stderr is a terminal, else a `LogView`."""
     return Screen(sys.stderr) if sys.stderr.isatty() else Log()
 
 
-def fitted(lines: Sequence[str], room: int) -> Sequence[str]:
-    """Return as many lines as there is room for, and how many more there are."""
-    if len(lines) <= room:
+def fitted(lines: Sequence[str], height: int) -> Sequence[str]:
+    """Return the lines that fit, followed by a count of the omitted ones."""
+    if len(lines) <= height:
         return lines
-    kept = max(1, room - 1)
+    kept = max(1, height - 1)
     return [*lines[:kept], f"  and {len(lines) - kept} more lines"]
 
 
-def _cut(line: str, columns: int) -> str:
+def _truncate(line: str, columns: int) -> str:
     return line if len(line) < columns else f"{line[: columns - 2]}{CUT}"

@@ -1,8 +1,8 @@
-"""Removes secrets from data that is handed to others.
+"""Redacts secrets from data that is shared with others.
 
-`select` keeps the fields that an allowlist names and replaces all others, so a field
-that is added later is left out until somebody lists it. Text that is kept also goes
-through `text`, because error messages can quote a URL or a command.
+`select` keeps the fields that an allowlist names and replaces all others, so a new
+field is left out until it is listed. Text that is kept also goes through `redact`,
+because error messages can quote a URL or a command.
 """
 
 import re
@@ -45,17 +45,17 @@ PATTERNS = (
     (re.compile(r"\beyJ[\w-]+\.[\w-]+\.[\w-]*"), REMOVED),
     (re.compile(r"\b(?:whsec_|gh[a-z]_|glpat-|xox[a-z]-|AKIA)[\w+/=-]+"), REMOVED),
 )
-"""What looks like a secret wherever it appears, and its replacement."""
+"""Patterns that look like a secret anywhere, each with its replacement."""
 
 
 class Entries(Struct, frozen=True):
-    """A mapping whose keys are names of things; ``rule`` applies to each value."""
+    """A redaction rule for a mapping with any keys; ``rule`` covers each value."""
 
     rule: "Rule"
 
 
 class Message(Struct, frozen=True):
-    """Free text, which may quote values that were removed from other fields."""
+    """A redaction rule for free text, which may quote values removed elsewhere."""
 
 
 Rule: TypeAlias = Mapping[str, "Rule"] | Entries | Message | Callable[[object], object]
@@ -63,13 +63,13 @@ Rule: TypeAlias = Mapping[str, "Rule"] | Entries | Message | Callable[[object], 
 in a list."""
 
 
-def text(said: str, quoted: Sequence[str] = ()) -> str:
-    """Return a text without the ``quoted`` values and what looks like a secret."""
+def text(message: str, quoted: Sequence[str] = ()) -> str:
+    """Remove the ``quoted`` values and anything that looks like a secret from text."""
     for value in quoted:
-        said = said.replace(value, REMOVED)
-    for pattern, instead in PATTERNS:
-        said = pattern.sub(instead, said)
-    return said
+        message = message.replace(value, REMOVED)
+    for pattern, replacement in PATTERNS:
+        message = pattern.sub(replacement, message)
+    return message
 
 
 def select(data: object, rule: Rule, quoted: Sequence[str] = ()) -> object:

@@ -1,8 +1,8 @@
-"""What edgectl prints, as text: tables for people, JSON whose shape is a promise.
+"""Formats edgectl's output: tables for people, and JSON with a stable schema.
 
-`ps` and `get nodes` have exactly the fields of the issue they were promised in; fields
-are added to other shapes, never taken away. Times are seconds since the epoch in JSON
-and ages in tables.
+`ps` and `get nodes` have exactly the fields that were first released; other outputs may
+gain fields but never lose any. Times are seconds since the epoch in JSON and ages in
+tables.
 """
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
@@ -46,7 +46,7 @@ NODE_FIELDS = (
 GAP = "  "
 NOTHING = "-"
 BETWEEN_RUNS = frozenset({"ready", "done"})
-"""States of work that ends: when it runs next, and how it went, is worth a word."""
+"""States of a job between runs, in which its next run and last result are shown."""
 UNITS = ((86400, "d"), (3600, "h"), (60, "m"), (1, "s"))
 
 
@@ -69,7 +69,7 @@ def to_line(value: object) -> str:
 
 
 def table(titles: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
-    """Return aligned columns; what is empty under a title is a dash."""
+    """Format aligned columns; an empty cell under a title becomes a dash."""
     columns = (_column(*each) for each in zip(titles, *rows, strict=True))
     return "\n".join(GAP.join(line).rstrip() for line in zip(*columns, strict=True))
 
@@ -80,18 +80,18 @@ def picked(row: object, fields: Iterable[str]) -> dict[str, Any]:
 
 
 def replica(row: ReplicaRow) -> dict[str, Any]:
-    """Return a row of `edgectl ps` for programs; that of a service never changes."""
+    """Return a row of `edgectl ps -o json`; the fields of a service never change."""
     return picked(row, PS_FIELDS if row.job is None else JOB_FIELDS)
 
 
 def replicas(rows: Iterable[ReplicaRow], now: float, *, is_wide: bool = False) -> str:
-    """Return `edgectl ps` for people; the reason stands where there is one.
+    """Format the table of `edgectl ps`, with a reason where there is one.
 
-    A term above 1 says that a replica changed hands; where none did, there is no such
-    column.
+    A term above 1 means that a replica moved to another device. If none did, the TERM
+    column is left out.
     """
-    found = tuple(rows)
-    has_terms = is_wide or any(row.term > 1 for row in found)
+    replica_rows = tuple(rows)
+    has_terms = is_wide or any(row.term > 1 for row in replica_rows)
     columns: dict[str, Callable[[ReplicaRow], str]] = {
         "REPLICA": lambda row: f"{row.deployment}/{row.replica}",
         "REVISION": lambda row: str(row.revision),
@@ -102,19 +102,19 @@ def replicas(rows: Iterable[ReplicaRow], now: float, *, is_wide: bool = False) -
         "SINCE": lambda row: age(row.since, now),
         "ADDRESS": lambda row: row.address,
         **({"RESTARTS": lambda row: str(row.restarts)} if is_wide else {}),
-        "": _why,
+        "": _replica_note,
     }
-    lines = ([cell(row) for cell in columns.values()] for row in found)
+    lines = ([cell(row) for cell in columns.values()] for row in replica_rows)
     return table(tuple(columns), lines)
 
 
 def nodes(rows: Iterable[NodeRow], now: float, *, is_wide: bool = False) -> str:
-    """Return `edgectl get nodes` for people; the reason of a state behind it all."""
-    titles = ("NAME", "STATE", "SITE", "LABELS", "HOLDS", "LAST SEEN", "ADDRESS")
+    """Format the table of `edgectl get nodes`; the last column explains the state."""
+    titles = ("NAME", "STATE", "SITE", "LABELS", "REVISIONS", "LAST SEEN", "ADDRESS")
     more = ("VERSION", "HARDWARE", "ID") if is_wide else ()
     lines = (
         (
-            *_node(row, now),
+            *_node_cells(row, now),
             *((row.version, hardware(row), row.id) if is_wide else ()),
             row.reason or fullness(row),
         )
@@ -124,7 +124,7 @@ def nodes(rows: Iterable[NodeRow], now: float, *, is_wide: bool = False) -> str:
 
 
 def hardware(row: NodeRow) -> str:
-    """Return what a device is made of, "" while it did not say."""
+    """Describe a device's hardware, or return "" if it has not reported any."""
     facts = row.facts
     if facts is None:
         return ""
@@ -134,18 +134,18 @@ def hardware(row: NodeRow) -> str:
 
 
 def fullness(row: NodeRow) -> str:
-    """Return what a full disk means for a device, "" while it has room."""
+    """Return the warning for a device's full disk, or "" if it has enough space."""
     facts = row.facts
     return disk_space.fullness(facts.disk, facts.disk_total) if facts else ""
 
 
-def labels(found: Mapping[str, str]) -> str:
-    """Return labels as people write them: ``role=sensor,floor=2``."""
-    return ",".join(f"{key}={value}" for key, value in sorted(found.items()))
+def labels(pairs: Mapping[str, str]) -> str:
+    """Format labels as ``role=sensor,floor=2``."""
+    return ",".join(f"{key}={value}" for key, value in sorted(pairs.items()))
 
 
 def age(at: float, now: float) -> str:
-    """Return how long ago, in its largest unit; "" for never."""
+    """Format the time since ``at`` in its largest unit; "" if ``at`` is 0 (never)."""
     if not at:
         return ""
     seconds = max(0, int(now - at))
@@ -156,29 +156,29 @@ def age(at: float, now: float) -> str:
 
 
 def moment(at: float) -> str:
-    """Return an instant in UTC, to the second; "?" for one no calendar has."""
+    """Format a time in UTC, to the second; "?" if it is out of range."""
     try:
         return datetime.fromtimestamp(at, UTC).strftime("%Y-%m-%d %H:%M:%S")
     except (OverflowError, ValueError, OSError):
         return "?"
 
 
-def event(found: Event, *, is_wide: bool = False) -> str:
-    """Return one line of `edgectl events`; the wide one begins with its number."""
-    at = moment(happened_at(found))
-    line = f"{at}  {found.kind:12} {found.subject:24} {found.text}"
-    return f"{found.id:>7}  {line}" if is_wide else line
+def event(entry: Event, *, is_wide: bool = False) -> str:
+    """Format one line of `edgectl events`; wide output starts with the event id."""
+    at = moment(happened_at(entry))
+    line = f"{at}  {entry.kind:12} {entry.subject:24} {entry.text}"
+    return f"{entry.id:>7}  {line}" if is_wide else line
 
 
 def _column(title: str, *texts: str) -> list[str]:
-    """Return a title and what stands under it, all of one width."""
+    """Return a column's title and cells, padded to one width."""
     empty = NOTHING if title else ""
     cells = [title, *[plain(text) or empty for text in texts]]
     width = max(map(len, cells))
     return [each.ljust(width) for each in cells]
 
 
-def _why(row: ReplicaRow) -> str:
+def _replica_note(row: ReplicaRow) -> str:
     note = units.restarted(row.reason, row.restarts)
     if row.healthy and row.state not in BETWEEN_RUNS:
         note = row.scale
@@ -190,23 +190,23 @@ def _state(row: ReplicaRow) -> str:
     return "healthy" if row.healthy and row.state == "running" else row.state
 
 
-def _node(row: NodeRow, now: float) -> tuple[str, ...]:
-    holds = ",".join(f"{name}:{number}" for name, number in row.revisions.items())
+def _node_cells(row: NodeRow, now: float) -> tuple[str, ...]:
+    revisions = ",".join(f"{name}:{number}" for name, number in row.revisions.items())
     return (
         row.name,
         row.state,
         row.site,
         labels(row.labels),
-        holds,
+        revisions,
         age(row.last_seen, now),
         row.address,
     )
 
 
-def scope(found: Scope) -> str:
-    """Return a scope as people read it; "" is everything."""
-    if found == Scope():
+def scope(limits: Scope) -> str:
+    """Format an operator's scope; "" if it is unrestricted."""
+    if limits == Scope():
         return ""
-    sites = ",".join(found.sites) or "any site"
-    said = f"scope {found.name}: {sites} {labels(found.labels)}".rstrip()
-    return f"{said}, and devices themselves" if found.host else said
+    sites = ",".join(limits.sites) or "any site"
+    text = f"scope {limits.name}: {sites} {labels(limits.labels)}".rstrip()
+    return f"{text}, with host access" if limits.host else text

@@ -1,6 +1,6 @@
-"""Say things at a terminal: data to stdout, everything for people to stderr.
+"""Prints data to stdout and messages to stderr.
 
-Only plain text gets there (`edge.legible`).
+Control characters are removed first (`edge.legible`).
 """
 
 import click
@@ -15,28 +15,28 @@ def show(text: str) -> None:
 
 
 def write(content: str | bytes) -> None:
-    """Print what is fit for a terminal already; raise `StoreError` on a full disk."""
+    """Write content to stdout unfiltered; raise `StoreError` on a full disk."""
     try:
         click.echo(content, nl=False)
     except BrokenPipeError:
         raise
     except OSError as error:
-        raise StoreError(f"cannot write the answer: {error.strerror}") from error
+        raise StoreError(f"cannot write the output: {error.strerror}") from error
 
 
 def size() -> tuple[int, int]:
-    """Return its columns and lines."""
-    import shutil  # only a picture needs them, and it brings six modules
+    """Return the terminal's columns and lines."""
+    import shutil  # imported late: it loads six modules
 
     return shutil.get_terminal_size()
 
 
 def tell(text: str) -> None:
-    """Print a sentence for people."""
+    """Print a one-line message to stderr."""
     click.echo(plain(text), err=True)
 
 
 def tell_lines(text: str) -> None:
-    """Print several lines for people: those of our own texts, nobody else's."""
+    """Print several lines to stderr; use it for our own text only, not remote input."""
     for line in text.split("\n"):
         tell(line)

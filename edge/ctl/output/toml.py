@@ -1,11 +1,11 @@
-"""Values as TOML has them: manifests that `edgectl` writes."""
+"""Formats values as TOML, for the manifests that `edgectl` writes."""
 
 import json
 import re
 from collections.abc import Iterator, Mapping
 
 WIDTH = 88
-"""Characters; what is longer gets a line for each of its values."""
+"""Characters; a longer array or table gets one line for each item."""
 _BARE = re.compile(r"[A-Za-z0-9_-]+")
 
 
@@ -25,7 +25,7 @@ def lines(table: Mapping[str, object]) -> Iterator[str]:
 
 
 def text(value: object) -> str:
-    """Return a value as TOML has it, which writes texts almost as JSON does."""
+    """Format a value as TOML, whose strings are almost the same as JSON's."""
     if isinstance(value, Mapping):
         pairs = (f"{key(name)} = {text(each)}" for name, each in value.items())
         return f"{{ {', '.join(pairs)} }}" if value else "{}"
@@ -37,7 +37,7 @@ def text(value: object) -> str:
 
 
 def key(name: str) -> str:
-    """Return a key, in quotes where it has to be."""
+    """Format a key, quoted if necessary."""
     return name if _BARE.fullmatch(name) else text(name)
 
 
@@ -45,11 +45,11 @@ def manifest(content: Mapping[str, object]) -> str:
     """Return a whole manifest, with a header for each workload."""
     head = {name: each for name, each in content.items() if name != "workload"}
     plain = {name: each for name, each in head.items() if not isinstance(each, Mapping)}
-    found = [*lines(plain)]
+    output = [*lines(plain)]
     workloads = content.get("workload")
     for name, table in workloads.items() if isinstance(workloads, Mapping) else ():
-        found += ["", f"[workload.{name}]", *lines(table)]
+        output += ["", f"[workload.{name}]", *lines(table)]
     for name, table in head.items():
         if isinstance(table, Mapping):
-            found += ["", f"[{name}]", *lines(table)]
-    return "\n".join([*found, ""])
+            output += ["", f"[{name}]", *lines(table)]
+    return "\n".join([*output, ""])

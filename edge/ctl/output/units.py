@@ -1,7 +1,7 @@
-"""Sizes and durations as people write them in a manifest, exactly or roughly.
+"""Formats sizes and durations, exactly or rounded.
 
-`size` and `duration` lose nothing: what they return, typed into a manifest, is the same
-value again. `about`, `rough` and `span` are for reading only.
+`exact_size` and `exact_duration` are lossless: their result parses to the same value in
+a manifest. `format_mib`, `format_size` and `format_duration` round, for display only.
 """
 
 from edge.legible import counted
@@ -9,11 +9,11 @@ from edge.model import MIB
 
 SIZES = ((1024**3, "GiB"), (1024**2, "MiB"), (1024, "KiB"))
 TIMES = ((3600, "h"), (60, "m"), (1, "s"))
-TENTHS_BELOW = 10  # from there on a digit behind the point says nothing
+TENTHS_BELOW = 10  # larger numbers are shown without a decimal
 
 
 def size(count: int) -> str:
-    """Return bytes in the largest unit that says them exactly: ``32MiB``."""
+    """Format bytes in the largest unit that is exact: ``32MiB``."""
     for unit, name in SIZES:
         if count and count % unit == 0:
             return f"{count // unit}{name}"
@@ -21,7 +21,7 @@ def size(count: int) -> str:
 
 
 def duration(seconds: float) -> str:
-    """Return seconds in the largest unit that says them exactly: ``90s``, ``500ms``."""
+    """Format seconds in the largest unit that is exact: ``90s``, ``500ms``."""
     for unit, name in TIMES:
         if seconds and seconds % unit == 0:
             return f"{int(seconds // unit)}{name}"
@@ -37,28 +37,28 @@ def number(value: float) -> str:
 
 
 def about(count: int) -> str:
-    """Return bytes roughly: ``0 MiB``, ``3.4 MiB``, ``120 MiB``."""
+    """Format bytes as rounded MiB: ``0 MiB``, ``3.4 MiB``, ``120 MiB``."""
     mib = count / MIB
     return f"{mib:.1f} MiB" if 0 < mib < TENTHS_BELOW else f"{mib:.0f} MiB"
 
 
 def rough(count: float) -> str:
-    """Return bytes in a unit that keeps them short: ``3.4 MiB``, ``28 GiB``."""
+    """Format bytes rounded, in a fitting unit: ``3.4 MiB``, ``28 GiB``."""
     for unit, name in SIZES:
         if count >= unit:
-            found = count / unit
-            return f"{found:.{int(found < TENTHS_BELOW)}f} {name}"
+            amount = count / unit
+            return f"{amount:.{int(amount < TENTHS_BELOW)}f} {name}"
     return f"{count:.0f} B"
 
 
 def restarted(reason: str, restarts: int) -> str:
-    """Return why a replica does not work, and how often it was started again."""
+    """Join the reason why a replica is unhealthy with its restart count."""
     count = counted(restarts, "restart") if restarts else ""
     return ", ".join(filter(None, (reason, count)))
 
 
 def span(seconds: float) -> str:
-    """Return seconds roughly, in one or two units: ``42 s``, ``3 min 20 s``."""
+    """Format seconds rounded, in one or two units: ``42 s``, ``3 min 20 s``."""
     whole = max(0, round(seconds))
     if whole < TIMES[1][0] * 2:
         return f"{whole} s"

@@ -54,7 +54,7 @@ def test_help_explains_every_number():
 
 def test_an_address_that_was_just_typed_may_be_wrong():
     """No device plays on without a hub that was never there."""
-    said = "see that the address is right"
+    said = "check the address"
     with pytest.raises(Ended, match=said) as caught, exits.first_call():
         raise Unreachable("cannot reach https://127.0.0.1:9")
     assert caught.value.code is Exit.UNREACHABLE
