@@ -1,1 +1,1 @@
-"""Open this to change how edgectl talks with the hub."""
+"""edgectl's client for the hub's HTTPS API."""

@@ -1,16 +1,16 @@
-"""What edgectl adds to the hub's answers (`edge.api`) on this machine."""
+"""The hub's rollout status (`edge.api`), extended with locally decrypted logs."""
 
 from edge.api.deployments import RolloutRow, UnitRow
 
 
 class Unit(UnitRow, frozen=True, kw_only=True):
-    """One replica in a rollout, as this operator reads it."""
+    """One replica in a rollout, with the log lines that this operator can decrypt."""
 
     last_lines: tuple[str, ...] = ()
-    """What is in ``log`` (`edge.ctl.fleet.last_lines`)."""
+    """The decrypted content of ``log`` (`edge.ctl.fleet.log_tails`)."""
 
 
 class Stage(RolloutRow, frozen=True, kw_only=True):
-    """Where a rollout stands, as this operator reads it."""
+    """The status of a rollout, with its replicas' decrypted log lines."""
 
     units: tuple[Unit, ...] = ()

@@ -1,8 +1,8 @@
-"""The hub's HTTPS calls, as docs/protocol.md lists them.
+"""A client for the hub's HTTPS API, as listed in docs/protocol.md.
 
-What comes back is the hub's word: documents are bytes for `edge.ctl.view` to judge,
-everything else is for showing. A session is opened when the hub asks for one, kept in
-the context's folder until it ends, and renewed once when the hub no longer knows it.
+Responses are untrusted: documents are returned as bytes for `edge.ctl.fleet.fleet` to
+verify, and everything else is for display only. A session is opened when one is needed,
+cached in the context's folder until it expires, and renewed once if the hub rejects it.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
@@ -54,112 +54,118 @@ from edge.sealing import Signer
 
 OK, NOT_MODIFIED, UNAUTHORISED, NOT_FOUND = 200, 304, 401, 404
 DONE = frozenset({"accepted", "known"})
-SESSION_MARGIN = 30.0  # seconds; a token about to end is not begun with
+SESSION_MARGIN = 30.0  # seconds; a token this close to expiry is not used
 BUNDLE_BUDGET = envelope.BUNDLE_MAX - 1024  # bytes; the rest is the frame
 EVENTS_KEPT = 100
 ANYTHING: Mapping[str, str] = MappingProxyType({})
 SILENCE = 60.0
-"""Seconds without a word of a live page until the hub counts as gone; it says something
-every few."""
-PAGES_MAX = 10_000  # a hub that never ends a list is not believed
+"""Seconds without data on a live page's stream until the hub counts as down.
+
+The hub sends something every few seconds.
+"""
+PAGES_MAX = 10_000  # guards against a hub that never ends a list
 
 Shape = TypeVar("Shape")
 
 
 class Asker(msgspec.Struct, frozen=True, kw_only=True):
-    """Who asks: fleet, key on demand, clock, and where the session is kept."""
+    """What the client needs to log in to the hub and to cache its session."""
 
     fleet: str
     hubs: frozenset[str]
-    """Keys of the hubs that root signed in; no other is answered."""
+    """Keys of the hubs that root has adopted; the client logs in to no other."""
     signer: Callable[[], Signer]
     now: Callable[[], float]
     session: Path
     ca: str = ""
     floor: float = 0.0
     trust: int = 0
-    """These three are kept with a session (`edge.ctl.hub.session.Session`)."""
+    """``ca``, ``floor`` and ``trust`` are cached with the session (`Session`)."""
     read: Callable[[Stage], Stage] = lambda stage: stage
-    """Opens what in a stage is sealed to this operator."""
+    """Decrypts the parts of a rollout status that are sealed to this operator."""
 
 
 class Hub:
-    """The hub at one address, asked by one operator, or by anyone (``asker`` None)."""
+    """A client for one hub; anonymous if there are no credentials."""
 
-    def __init__(self, connection: Connection, asker: Asker | None = None) -> None:
-        """Open nothing yet."""
+    def __init__(
+        self, connection: Connection, credentials: Asker | None = None
+    ) -> None:
+        """Do not connect yet."""
         self._connection = connection
-        self._anyone_or = asker
+        self._optional_credentials = credentials
         self._token = ""
 
     @property
     def address(self) -> str:
-        """Return where the hub is."""
+        """Return the hub's URL."""
         return str(self._connection.at)
 
     def ask_ahead(self, *paths: str) -> None:
-        """Connect in the background, and ask for what is needed soon.
+        """Connect in the background and request paths that are needed soon.
 
-        That is only asked where a session is kept: a new one may need a passphrase.
+        The requests are sent only with a cached session: a new one may need a
+        passphrase.
         """
-        token = self._kept() if paths else ""
+        token = self._cached_token() if paths else ""
         headers = {"Authorization": f"Bearer {token}"}
         self._connection.ask_ahead(paths if token else (), headers)
 
     @property
-    def _asker(self) -> Asker:
-        if self._anyone_or is None:
-            raise ConfigError(f"cannot ask {self.address}: that needs an operator")
-        return self._anyone_or
+    def _credentials(self) -> Asker:
+        if self._optional_credentials is None:
+            raise ConfigError(f"cannot query {self.address}: it needs an operator key")
+        return self._optional_credentials
 
     def word(self) -> HubWord:
-        """Return what the hub says of itself."""
-        return _read(self._connection.get("/v1/hub"), HubWord)
+        """Return the hub's unauthenticated description of itself."""
+        return _decode(self._connection.get("/v1/hub"), HubWord)
 
     def hubs(self) -> tuple[HubRow, ...]:
-        """Return who leads and who follows; an older hub is alone."""
-        reply = self._asked("/v1/hubs")
-        return () if reply.status == NOT_FOUND else _read(reply, Hubs).hubs
+        """Return the leader and its followers; empty for an older, single hub."""
+        reply = self._get_unchecked("/v1/hubs")
+        return () if reply.status == NOT_FOUND else _decode(reply, Hubs).hubs
 
     def packages(self) -> tuple[str, ...]:
-        """Return the packages of devices it hands out; an older hub has none."""
+        """Return the device packages that the hub serves; an older hub has none."""
         reply = self._connection.get("/v1/packages")
-        return () if reply.status == NOT_FOUND else _read(reply, Packages).packages
+        return () if reply.status == NOT_FOUND else _decode(reply, Packages).packages
 
     def clock(self) -> float | None:
-        """Return the hub's clock, to the second, None when it does not say."""
+        """Return the hub's time from its Date header, or None if there is none."""
         from email.utils import parsedate_to_datetime
 
-        said = self._connection.get("/v1/hub").headers.get("date", "")
+        date = self._connection.get("/v1/hub").headers.get("date", "")
         try:
-            return parsedate_to_datetime(said).timestamp()
+            return parsedate_to_datetime(date).timestamp()
         except ValueError:
             return None
 
     def trust_since(self, version: int) -> tuple[bytes, ...]:
         """Return trust documents newer than ``version``, oldest first."""
         reply = self._connection.get(trust_path(version))
-        return envelope.unbundle(_good(reply).body)
+        return envelope.unbundle(_require_ok(reply).body)
 
     def post(
         self, sealed: Iterable[bytes], code: str = "", keys: str = ""
     ) -> tuple[Result, ...]:
-        """Hand documents in, in order; raise `RequestError` at the first refusal.
+        """Submit documents in order; raise `RequestError` at the first rejection.
 
-        ``code`` is the one-time code that adopts a hub; ``keys`` are those of a lost
-        one, which it then becomes.
+        ``code`` is the one-time code that adopts a hub. ``keys`` are those of a lost
+        hub, whose identity this one then takes.
         """
-        said = {"Tutti-Adoption": code, "Tutti-Hub-Keys": keys}
-        headers = {name: value for name, value in said.items() if value}
+        optional = {"Tutti-Adoption": code, "Tutti-Hub-Keys": keys}
+        headers = {name: value for name, value in optional.items() if value}
         results: list[Result] = []
-        for part in _parts(sealed):
+        for part in _batches(sealed):
             body = envelope.bundle(part)
             try:
                 reply = self._connection.post("/v1/documents", body, headers)
             except Unreachable:
                 if headers or not self._connection.has_others:
                     raise
-                # To the next leader; what the last one stored is "known" to it.
+                # Retry on the next leader; what the previous one stored comes back as
+                # "known".
                 reply = self._connection.post("/v1/documents", body)
             results += _results(reply)
         return tuple(results)
@@ -182,19 +188,19 @@ class Hub:
     def nodes_since(
         self, etag: str, wait: float
     ) -> tuple[tuple[NodeRow, ...] | None, str]:
-        """Return all devices and an ETag, None if nothing changed on the first page.
+        """Return all devices and an ETag; None if the first page has not changed.
 
-        In a fleet with more of them, some device of that page reports at any time.
+        In a fleet with several pages, some device on the first one is always reporting.
         """
-        page, etag = self._polled(NODES, Nodes, etag, wait)
+        page, etag = self._long_poll(NODES, Nodes, etag, wait)
         if page is None:
             return None, etag
-        found = [*page.nodes]
+        rows = [*page.nodes]
         for _ in range(PAGES_MAX):
             if not page.next:
-                return tuple(found), etag
-            page = _read(self._get(nodes_after(page.next)), Nodes)
-            found += page.nodes
+                return tuple(rows), etag
+            page = _decode(self._get(nodes_after(page.next)), Nodes)
+            rows += page.nodes
         raise WireError("cannot read the devices: the list has no end")
 
     def replicas(self, deployment: str = "") -> tuple[ReplicaRow, ...]:
@@ -206,157 +212,159 @@ class Hub:
     ) -> tuple[tuple[ReplicaRow, ...] | None, str]:
         """Return replicas and their ETag, None if nothing changed."""
         path = replicas_path(deployment)
-        found, etag = self._polled(path, Replicas, etag, wait)
-        return (found.replicas if found else None), etag
+        response, etag = self._long_poll(path, Replicas, etag, wait)
+        return (response.replicas if response else None), etag
 
     def deployments_since(
         self, etag: str, wait: float
     ) -> tuple[tuple[DeploymentRow, ...] | None, str]:
-        """Return deployments in a line each and their ETag, None if nothing changed."""
-        found, etag = self._polled("/v1/deployments", Deployments, etag, wait)
-        return (found.deployments if found else None), etag
+        """Return deployment summaries and their ETag, None if nothing changed."""
+        response, etag = self._long_poll("/v1/deployments", Deployments, etag, wait)
+        return (response.deployments if response else None), etag
 
     def status(
         self, deployment: str, etag: str = "", wait: float = 0.0
     ) -> tuple[Status | None, str]:
-        """Return how a deployment stands and its ETag, None if nothing changed."""
+        """Return a deployment's status and its ETag, None if nothing changed."""
         path = f"/v1/deployments/{quote(deployment, safe='')}"
-        return self._polled(path, Status, etag, wait)
+        return self._long_poll(path, Status, etag, wait)
 
     def stage(
         self, deployment: str, etag: str = "", wait: float = 0.0
     ) -> tuple[Stage | None, str]:
-        """Return where a rollout stands and its ETag, None if nothing changed."""
+        """Return a rollout's status and its ETag, None if nothing changed."""
         path = f"/v1/rollouts/{quote(deployment, safe='')}"
-        found, etag = self._polled(path, Stage, etag, wait)
-        return (self.opened(found) if found else None), etag
+        view, etag = self._long_poll(path, Stage, etag, wait)
+        return (self.opened(view) if view else None), etag
 
     def sealed_stage(self, deployment: str) -> Stage | None:
         """Return the state of a rollout without unsealing any container's output."""
         path = f"/v1/rollouts/{quote(deployment, safe='')}"
-        return self._polled(path, Stage, "", 0.0)[0]
+        return self._long_poll(path, Stage, "", 0.0)[0]
 
     def opened(self, stage: Stage) -> Stage:
-        """Return a stage with the last lines that this operator may read."""
-        return self._asker.read(stage)
+        """Return a rollout's status with the logs that this operator can decrypt."""
+        return self._credentials.read(stage)
 
     def revisions(self, deployment: str) -> tuple[Revision, ...]:
-        """Return the versions of a deployment that the hub keeps, oldest first."""
+        """Return the revisions of a deployment that the hub keeps, oldest first."""
         path = f"/v1/deployments/{quote(deployment, safe='')}/revisions"
-        return _read(self._get(path), tuple[Revision, ...])
+        return _decode(self._get(path), tuple[Revision, ...])
 
     def revision(self, deployment: str, version: int) -> bytes:
-        """Return the envelope of one version."""
+        """Return the signed envelope of one revision."""
         path = f"/v1/deployments/{quote(deployment, safe='')}/revisions/{version}"
         return self._get(path).body
 
     def events(
         self, after: str = "", wait: float = 0.0, about: Mapping[str, str] = ANYTHING
     ) -> Events:
-        """Return what was decided and refused since ``after``, oldest first.
+        """Return the events after the id ``after``, oldest first.
 
-        ``about`` has site, node, deployment, since; an older hub passes over them.
+        ``about`` filters by site, node, deployment and since; an older hub ignores it.
         """
-        asked = {"after": after, **({"wait": f"{wait:g}"} if wait else {}), **about}
-        query = "&".join(f"{key}={quote(it, safe='')}" for key, it in asked.items())
-        return _read(self._get(f"/v1/events?{query}", wait=wait), Events)
+        params = {"after": after, **({"wait": f"{wait:g}"} if wait else {}), **about}
+        query = "&".join(f"{key}={quote(it, safe='')}" for key, it in params.items())
+        return _decode(self._get(f"/v1/events?{query}", wait=wait), Events)
 
     def last_events(self) -> tuple[Event, ...]:
-        """Return the newest events, at least a few if there are, oldest first."""
-        found: tuple[Event, ...] = ()
+        """Return the most recent events, oldest first."""
+        recent: tuple[Event, ...] = ()
         for _ in range(PAGES_MAX):
-            newer = self.events(str(found[-1].id) if found else "").events
+            newer = self.events(str(recent[-1].id) if recent else "").events
             if not newer:
                 break
-            found = (*found, *newer)[-EVENTS_KEPT:]
-        return found
+            recent = (*recent, *newer)[-EVENTS_KEPT:]
+        return recent
 
     def alerts_since(self, etag: str, wait: float) -> tuple[Alerts | None, str]:
-        """Return what is wrong and its ETag, None if nothing changed."""
+        """Return the alerts and their ETag, None if nothing changed."""
         try:
-            return self._polled("/v1/alerts", Alerts, etag, wait)
+            return self._long_poll("/v1/alerts", Alerts, etag, wait)
         except RequestError as error:
             if error.status != NOT_FOUND:
                 raise
             raise _too_old("alerts") from error
 
     def vouchers(self) -> tuple[VoucherRow, ...]:
-        """Return every join token the hub has, believed here or not."""
-        return _read(self._get("/v1/vouchers"), Vouchers).vouchers
+        """Return every join token on the hub, whether or not it is trusted here."""
+        return _decode(self._get("/v1/vouchers"), Vouchers).vouchers
 
     def figures(self, keys: Iterable[str]) -> tuple[FiguresRow, ...]:
-        """Return what all devices measured last, of the figures that are named."""
-        found: list[FiguresRow] = []
+        """Return every device's latest values of the metrics in ``keys``."""
+        rows: list[FiguresRow] = []
         query = f"limit=1000&keys={quote(','.join(keys), safe='')}"
         after = ""
         for _ in range(PAGES_MAX):
-            asked = f"/v1/telemetry?{query}&after={quote(after, safe='')}"
-            reply = self._asked(asked)
+            path = f"/v1/telemetry?{query}&after={quote(after, safe='')}"
+            reply = self._get_unchecked(path)
             if reply.status == NOT_FOUND:
-                raise _too_old("figures")
-            page = _read(reply, Figures)
-            found += page.nodes
+                raise _too_old("metrics")
+            page = _decode(reply, Figures)
+            rows += page.nodes
             after = page.next
             if not after:
-                return tuple(found)
-        raise WireError("cannot read the figures: the list has no end")
+                return tuple(rows)
+        raise WireError("cannot read the metrics: the list has no end")
 
     def costs(self) -> Costs:
-        """Return what each device costs."""
-        return _read(self._get("/v1/costs"), Costs)
+        """Return each device's network traffic and disk writes."""
+        return _decode(self._get("/v1/costs"), Costs)
 
     def counters(self) -> dict[str, int]:
-        """Return how often what was refused, by ``<kind>: <reason>``."""
-        return _read(self._get("/v1/counters"), Counters).counters
+        """Return the hub's rejection counts, keyed by ``<kind>: <reason>``."""
+        return _decode(self._get("/v1/counters"), Counters).counters
 
     def check_broker(self) -> tuple[BrokerCheck, ...]:
-        """Have the hub try its broker, which takes seconds."""
-        self.counters()  # which renews the session
-        path, signed = "/v1/broker/checks", self._signed({})
+        """Ask the hub to test its broker, which takes some seconds."""
+        self.counters()  # renews the session
+        path, signed = "/v1/broker/checks", self._auth_headers({})
         reply = self._connection.send("POST", path, None, signed, CHECKED_WITHIN)
         if reply.status == NOT_FOUND:
-            raise _too_old("checks of the broker")
-        return _read(reply, BrokerChecks).checks
+            raise _too_old("broker checks")
+        return _decode(reply, BrokerChecks).checks
 
     def page(self, path: str, tag: str = "") -> Reply:
-        """Return a page of the dashboard, or a file that belongs to it.
+        """Return a dashboard page or one of its assets.
 
-        It is not sent again while it is the one with the ETag ``tag``.
+        The body is not sent again if its ETag is still ``tag``.
         """
-        reply = self._asked(path, {"If-None-Match": tag} if tag else {})
+        reply = self._get_unchecked(path, {"If-None-Match": tag} if tag else {})
         is_page = reply.headers.get("content-type", "").startswith("text/html")
-        return reply if is_page or reply.status == NOT_MODIFIED else _good(reply)
+        return reply if is_page or reply.status == NOT_MODIFIED else _require_ok(reply)
 
     def live(self, path: str) -> Iterator[bytes]:
-        """Return what changes on a page, as the hub tells it, without an end."""
-        self._token = self._token or self._kept() or self._opened()
-        reply, told = self._connection.stream(path, self._signed({}), silence=SILENCE)
+        """Return the endless event stream of a live dashboard page."""
+        self._token = self._token or self._cached_token() or self._log_in()
+        reply, chunks = self._connection.stream(
+            path, self._auth_headers({}), silence=SILENCE
+        )
         if reply.status == UNAUTHORISED:
-            self._token = self._opened()
-            signed = self._signed({})
-            reply, told = self._connection.stream(path, signed, silence=SILENCE)
-        _good(reply)
-        return told
+            self._token = self._log_in()
+            signed = self._auth_headers({})
+            reply, chunks = self._connection.stream(path, signed, silence=SILENCE)
+        _require_ok(reply)
+        return chunks
 
-    def make_link(self, wish: LinkWish) -> LinkMade:
-        """Make a link for a wall or a phone."""
-        body = msgspec.json.encode(wish)
-        return _read(self._send("POST", "/v1/links", body), LinkMade)
+    def make_link(self, request: LinkWish) -> LinkMade:
+        """Create a dashboard link for a wall display or a phone."""
+        body = msgspec.json.encode(request)
+        return _decode(self._send("POST", "/v1/links", body), LinkMade)
 
     def links(self) -> tuple[LinkRow, ...]:
-        """Return the links that are good."""
-        return _read(self._get("/v1/links"), Links).links
+        """Return the dashboard links that are still valid."""
+        return _decode(self._get("/v1/links"), Links).links
 
     def revoke_link(self, name: str) -> None:
-        """End a link."""
+        """Revoke a dashboard link."""
         self._send("DELETE", f"/v1/links/{quote(name, safe='')}", None)
 
     def certificates(self) -> tuple[CertificateRow, ...]:
         """Return the read-only MQTT certificates that have not expired."""
-        reply = self._asked("/v1/certificates")
+        reply = self._get_unchecked("/v1/certificates")
         if reply.status == NOT_FOUND:
             raise _too_old("MQTT certificates")
-        return _read(reply, Certificates).certificates
+        return _decode(reply, Certificates).certificates
 
     def revoke_certificates(self, name: str) -> None:
         """Revoke every MQTT certificate of a name."""
@@ -365,114 +373,116 @@ class Hub:
 
     def revoked_integrations(self) -> tuple[str, ...]:
         """Return the enabled integrations whose token the hub refuses."""
-        reply = self._asked("/v1/integrations/revoked")
+        reply = self._get_unchecked("/v1/integrations/revoked")
         is_older_hub = reply.status == NOT_FOUND
-        return () if is_older_hub else _read(reply, RevokedIntegrations).names
+        return () if is_older_hub else _decode(reply, RevokedIntegrations).names
 
     def close(self) -> None:
-        """Close the connection; the next question opens it again."""
+        """Close the connection; the next request reopens it."""
         self._connection.close()
 
     def say(self, node: str, frames: Iterable[bytes]) -> None:
-        """Pass on sealed parts of a call to a device."""
+        """Send encrypted frames of a remote call to a device."""
         body = msgspec.json.encode(Outbound(frames=tuple(frames)))
         path = f"/v1/nodes/{quote(node, safe='')}/calls"
-        self._token = self._token or self._kept() or self._opened()
-        reply = self._connection.post(path, body, self._signed(None))
+        self._token = self._token or self._cached_token() or self._log_in()
+        reply = self._connection.post(path, body, self._auth_headers(None))
         if reply.status == UNAUTHORISED:
-            self._token = self._opened()
-            reply = self._connection.post(path, body, self._signed(None))
-        _good(reply)
+            self._token = self._log_in()
+            reply = self._connection.post(path, body, self._auth_headers(None))
+        _require_ok(reply)
 
     def hear(self, node: str, call: bytes, after: int, wait: float) -> Inbound:
-        """Return what a device answered in a call, or will within ``wait`` seconds."""
+        """Return a device's frames of a remote call, waiting up to ``wait`` seconds."""
         path = f"/v1/nodes/{quote(node, safe='')}/calls/{call.hex()}"
         query = f"after={after}&wait={wait:g}"
-        return _read(self._get(f"{path}?{query}", wait=wait), Inbound)
+        return _decode(self._get(f"{path}?{query}", wait=wait), Inbound)
 
-    def _polled(
-        self, path: str, shape: type[Shape], etag: str, wait: float
+    def _long_poll(
+        self, path: str, model: type[Shape], etag: str, wait: float
     ) -> tuple[Shape | None, str]:
-        """Return an answer and its ETag; wait for another one than ``etag``'s."""
+        """Return a response and its ETag, waiting for a change from ``etag``."""
         headers = {"If-None-Match": etag} if etag else {}
         query = f"{'&' if '?' in path else '?'}wait={wait:g}" if wait else ""
         reply = self._get(f"{path}{query}", headers, wait)
         if reply.status == NOT_MODIFIED:
             return None, etag
-        return _read(reply, shape), reply.headers.get("etag", "")
+        return _decode(reply, model), reply.headers.get("etag", "")
 
     def _get(
         self, path: str, headers: dict[str, str] | None = None, wait: float = 0.0
     ) -> Reply:
-        """Ask with the session's token; raise `RequestError` for a refusal."""
-        reply = self._asked(path, headers, wait)
-        return reply if reply.status == NOT_MODIFIED else _good(reply)
+        """Send an authenticated GET; raise `RequestError` if it is rejected."""
+        reply = self._get_unchecked(path, headers, wait)
+        return reply if reply.status == NOT_MODIFIED else _require_ok(reply)
 
-    def _asked(
+    def _get_unchecked(
         self, path: str, headers: dict[str, str] | None = None, wait: float = 0.0
     ) -> Reply:
-        """Ask with the session's token; open a new session once if it ended."""
-        self._token = self._token or self._kept() or self._opened()
-        reply = self._connection.get(path, self._signed(headers), wait=wait)
+        """Send an authenticated GET; log in again once if the session has expired."""
+        self._token = self._token or self._cached_token() or self._log_in()
+        reply = self._connection.get(path, self._auth_headers(headers), wait=wait)
         if reply.status == UNAUTHORISED:
-            self._token = self._opened()
-            reply = self._connection.get(path, self._signed(headers), wait=wait)
+            self._token = self._log_in()
+            reply = self._connection.get(path, self._auth_headers(headers), wait=wait)
         return reply
 
     def _send(self, method: str, path: str, body: bytes | None) -> Reply:
-        """Change something that needs a session and no signature."""
-        self._get("/v1/links")  # which renews the session: nothing is sent twice
-        return _good(self._connection.send(method, path, body, self._signed({})))
+        """Send a change that needs a session but no signature."""
+        self._get("/v1/links")  # renews the session, so that nothing is sent twice
+        return _require_ok(
+            self._connection.send(method, path, body, self._auth_headers({}))
+        )
 
-    def _signed(self, headers: dict[str, str] | None) -> dict[str, str]:
+    def _auth_headers(self, headers: dict[str, str] | None) -> dict[str, str]:
         return {**(headers or {}), "Authorization": f"Bearer {self._token}"}
 
-    def _kept(self) -> str:
-        """Return the token of an earlier command, "" when it is over or not ours."""
-        kept = session.read(self._asker.session, self._asker.now())
-        return kept.token if kept and kept.hub == self.address else ""
+    def _cached_token(self) -> str:
+        """Return the cached session token; "" if it expired or is for another hub."""
+        cached = session.read(self._credentials.session, self._credentials.now())
+        return cached.token if cached and cached.hub == self.address else ""
 
-    def _opened(self) -> str:
-        """Answer the hub's challenge and keep the token."""
-        challenge = _read(self._connection.get("/v1/challenge"), Challenge)
-        if challenge.hub not in self._asker.hubs:
-            problem = f"cannot log in at {self.address}: root signed in another hub"
+    def _log_in(self) -> str:
+        """Answer the hub's challenge, and cache and return the session token."""
+        challenge = _decode(self._connection.get("/v1/challenge"), Challenge)
+        if challenge.hub not in self._credentials.hubs:
+            problem = f"cannot log in at {self.address}: root adopted a different hub"
             raise TrustError("wrong-hub", f"{problem}; see `edgectl hub adopt`")
         answer = SessionDocument(
-            fleet=self._asker.fleet, nonce=challenge.nonce, hub=challenge.hub
+            fleet=self._credentials.fleet, nonce=challenge.nonce, hub=challenge.hub
         )
-        sealed = documents.sign(answer, self._asker.signer())
-        token = _read(self._connection.post("/v1/sessions", sealed), Token)
-        ends_at = self._asker.now() + token.expires_in - SESSION_MARGIN
-        kept = Session(
+        sealed = documents.sign(answer, self._credentials.signer())
+        token = _decode(self._connection.post("/v1/sessions", sealed), Token)
+        expires_at = self._credentials.now() + token.expires_in - SESSION_MARGIN
+        cached = Session(
             hub=self.address,
             token=token.token,
-            expires_at=ends_at,
-            ca=self._asker.ca,
-            floor=self._asker.floor,
-            trust=self._asker.trust,
+            expires_at=expires_at,
+            ca=self._credentials.ca,
+            floor=self._credentials.floor,
+            trust=self._credentials.trust,
         )
-        files.write(self._asker.session, msgspec.json.encode(kept))
+        files.write(self._credentials.session, msgspec.json.encode(cached))
         return token.token
 
 
-def _parts(sealed: Iterable[bytes]) -> Iterator[list[bytes]]:
-    """Yield documents in bundles that a hub reads."""
-    part: list[bytes] = []
+def _batches(sealed: Iterable[bytes]) -> Iterator[list[bytes]]:
+    """Split documents into bundles within the hub's size and count limits."""
+    batch: list[bytes] = []
     size = 0
-    for each in sealed:
-        is_full = size + len(each) > BUNDLE_BUDGET
-        if part and (is_full or len(part) == envelope.BUNDLE_COUNT_MAX):
-            yield part
-            part, size = [], 0
-        part.append(each)
-        size += len(each) + 1
-    if part:
-        yield part
+    for document in sealed:
+        is_full = size + len(document) > BUNDLE_BUDGET
+        if batch and (is_full or len(batch) == envelope.BUNDLE_COUNT_MAX):
+            yield batch
+            batch, size = [], 0
+        batch.append(document)
+        size += len(document) + 1
+    if batch:
+        yield batch
 
 
 def _results(reply: Reply) -> tuple[Result, ...]:
-    """Return what became of each document; raise `RequestError` for a refusal."""
+    """Return the result for each document; raise `RequestError` for a rejection."""
     try:
         results = msgspec.json.decode(reply.body, type=Results).results
     except (msgspec.MsgspecError, RecursionError):
@@ -480,13 +490,13 @@ def _results(reply: Reply) -> tuple[Result, ...]:
     last = results[-1] if results else None
     if last is not None and last.result not in DONE:
         subject = last.stream or last.kind or "a document"
-        problem = f"cannot hand in {subject}: {last.problem or last.reason}"
+        problem = f"cannot submit {subject}: {last.problem or last.reason}"
         raise RequestError(reply.status, last.reason, problem)
-    _good(reply)
+    _require_ok(reply)
     return results
 
 
-def _good(reply: Reply) -> Reply:
+def _require_ok(reply: Reply) -> Reply:
     if reply.status == OK:
         return reply
     try:
@@ -494,16 +504,16 @@ def _good(reply: Reply) -> Reply:
         reason, problem = failure.reason, failure.problem
     except (msgspec.MsgspecError, RecursionError):
         reason, problem = "refused", f"the hub answered {reply.status}"
-    raise RequestError(reply.status, reason, f"cannot ask the hub: {problem}")
+    raise RequestError(reply.status, reason, f"cannot query the hub: {problem}")
 
 
 def _too_old(what: str) -> ConfigError:
-    problem = f"cannot ask for {what}: this fleet's hub is too old for them"
+    problem = f"cannot get {what}: this fleet's hub is too old for them"
     return ConfigError(f"{problem}; upgrade edge-hub first")
 
 
-def _read(reply: Reply, shape: type[Shape]) -> Shape:
+def _decode(reply: Reply, model: type[Shape]) -> Shape:
     try:
-        return msgspec.json.decode(_good(reply).body, type=shape)
+        return msgspec.json.decode(_require_ok(reply).body, type=model)
     except (msgspec.MsgspecError, RecursionError) as error:
-        raise WireError(f"cannot read the hub's answer: {error}") from error
+        raise WireError(f"cannot read the hub's response: {error}") from error

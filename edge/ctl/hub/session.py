@@ -1,4 +1,4 @@
-"""The session that one command leaves for the next, with how the hub was reached."""
+"""The hub session that is cached between commands, with its TLS settings."""
 
 from pathlib import Path
 
@@ -8,28 +8,29 @@ from msgspec import Struct
 from edge import files
 
 FILE = "session.json"
-FILE_MAX = 1024 * 1024  # bytes; nearly all of it is the authority
+FILE_MAX = 1024 * 1024  # bytes; nearly all of it is the CA certificate
 
 
 class Session(Struct, frozen=True, kw_only=True):
-    """A token as kept in the context's folder."""
+    """A session token, as cached in the context's folder."""
 
     hub: str = ""
     token: str = ""
     expires_at: float = 0.0
     ca: str = ""
-    """What the hub's certificate was judged by, "" in a file of an earlier release."""
+    """The CA that verified the hub's certificate; "" in a file of an earlier release.
+    """
     floor: float = 0.0
-    """The moment that certificates have to outlive, whatever this clock says."""
+    """A time that certificates must be valid beyond, whatever the local clock says."""
     trust: int = 0
     """The version of the newest trust document."""
 
 
 def read(path: Path, now: float) -> Session | None:
-    """Return what an earlier command left, None when it is over."""
+    """Return the cached session, or None if there is none or it has expired."""
     content = files.read(path, at_most=FILE_MAX)
     try:
-        kept = msgspec.json.decode(content or b"{}", type=Session)
+        cached = msgspec.json.decode(content or b"{}", type=Session)
     except (msgspec.MsgspecError, RecursionError):
         return None
-    return kept if kept.token and kept.expires_at > now else None
+    return cached if cached.token and cached.expires_at > now else None

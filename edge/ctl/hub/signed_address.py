@@ -1,7 +1,7 @@
-"""Which address of a hub root signs: devices look for the hub there, for years.
+"""Chooses the hub address that root signs, which devices will use for years.
 
-The operator typed one that works. The hub's own word counts where that one leads only
-from the operator's machine, or where it is a name: names stay when addresses change.
+The operator typed an address that works. The hub's advertised URL is preferred if the
+typed one is loopback, or if it is a host name, which survives address changes.
 """
 
 import ipaddress
@@ -13,7 +13,7 @@ HERE = "localhost"
 
 
 def is_name(url: str) -> bool:
-    """Return whether a URL names its host, which is no address and not this machine."""
+    """Return whether a URL's host is a name other than localhost, not an IP address."""
     host = urlsplit(url).hostname or ""
     try:
         ipaddress.ip_address(host)
@@ -22,22 +22,24 @@ def is_name(url: str) -> bool:
     return False
 
 
-def choose(typed: str, word: HubWord, *, is_word_good: bool) -> tuple[str, str]:
-    """Return what to sign: where the hub is, and where its broker is.
+def choose(typed: str, info: HubWord, *, is_word_good: bool) -> tuple[str, str]:
+    """Return the hub URL and the broker URL to sign.
 
-    ``is_word_good``: the hub's own word was tried from here, and the same hub answered.
-    A broker on the hub's machine is found by the same name or address as the hub.
+    ``is_advertised_ok`` means that the same hub answered at its advertised URL. A
+    broker on the hub's machine gets the same host as the hub.
     """
-    prefers_word = is_word_good and is_name(word.url) and not is_name(typed)
-    url = word.url if word.url and (_is_here(typed) or prefers_word) else typed
-    broker = urlsplit(word.broker)
-    if url == word.url or broker.hostname != urlsplit(word.url).hostname:
-        return url, word.broker
+    prefers_advertised = is_word_good and is_name(info.url) and not is_name(typed)
+    url = (
+        info.url if info.url and (_is_loopback(typed) or prefers_advertised) else typed
+    )
+    broker = urlsplit(info.broker)
+    if url == info.url or broker.hostname != urlsplit(info.url).hostname:
+        return url, info.broker
     host = urlsplit(url).netloc.rpartition(":")[0]
     return url, f"{broker.scheme}://{host}:{broker.port}"
 
 
-def _is_here(url: str) -> bool:
+def _is_loopback(url: str) -> bool:
     host = urlsplit(url).hostname or ""
     try:
         return ipaddress.ip_address(host).is_loopback
