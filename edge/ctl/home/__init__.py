@@ -1,1 +1,1 @@
-"""Open this to change the operator's own files: contexts, keys, what was seen."""
+"""The operator's local files (contexts, keys, trust store) and the key agent."""

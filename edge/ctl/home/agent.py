@@ -1,8 +1,8 @@
-"""Ask the agent to sign and open, and start it when it is needed.
+"""The client of the key agent: starts it, and asks it to sign and decrypt.
 
-A Unix socket of this user alone: the folder is 0700, the socket 0600, and each side
-checks the other's user id by the kernel's word (SO_PEERCRED), so that no key is given
-to a stranger's socket. One request for each connection.
+The Unix socket is private to this user: the folder is 0700, the socket 0600, and each
+side checks the other's uid (SO_PEERCRED), so no key is sent to another user's socket.
+Each connection carries one request.
 """
 
 import os
@@ -38,28 +38,28 @@ class AgentSigner:
     """An operator's signing key that only the agent holds."""
 
     def __init__(self, path: Path, public: str) -> None:
-        """Remember where to ask, and for which key."""
+        """Store the agent's socket path and the public key to sign with."""
         self._path = path
         self.public = public
 
     def sign(self, message: bytes) -> bytes:
         """Return the detached signature, 64 bytes."""
         request = keyring.Sign(key=self.public, message=sealing.to_text(message))
-        return sealing.from_text(_value(self._path, request))
+        return sealing.from_text(_request_value(self._path, request))
 
 
 class AgentOpener:
     """An operator's sealing key that only the agent holds."""
 
     def __init__(self, path: Path, public: str) -> None:
-        """Remember where to ask; ``public`` is the operator's *signing* key."""
+        """Store the socket path; ``public`` is the operator's *signing* key."""
         self._path = path
         self._key = public
 
     def open(self, box: bytes) -> bytes:
-        """Return what was sealed to the operator."""
+        """Decrypt a box that was sealed to the operator."""
         request = keyring.Open(key=self._key, box=sealing.to_text(box))
-        return sealing.from_text(_value(self._path, request))
+        return sealing.from_text(_request_value(self._path, request))
 
 
 def path() -> Path:
@@ -86,91 +86,93 @@ def find(public: str) -> OperatorKey | None:
 
 def shown() -> tuple[HeldKey, ...]:
     """Return the keys the agent holds; none when no agent runs."""
-    answer = _ask(path(), keyring.Show())
+    answer = _request(path(), keyring.Show())
     return answer.keys if answer else ()
 
 
 def hold(name: str, seeds: bytes, hold_for: float) -> None:
-    """Give an operator key to the agent for so many seconds, starting it if needed."""
-    where = path()
-    if _ask(where, keyring.Show()) is None:
-        start("edge.ctl.home.agent_process", where)
+    """Add an operator key for ``hold_for`` seconds, starting the agent if needed."""
+    address = path()
+    if _request(address, keyring.Show()) is None:
+        start("edge.ctl.home.agent_process", address)
     request = keyring.Add(name=name, seeds=sealing.to_text(seeds), hold_for=hold_for)
-    _value(where, request)
+    _request_value(address, request)
 
 
 def lock() -> bool:
-    """Have the agent forget every key and leave; return whether one was there."""
-    return _ask(path(), keyring.Forget()) is not None
+    """Make the agent drop every key and exit; return whether one was running."""
+    return _request(path(), keyring.Forget()) is not None
 
 
-def is_heard(where: Path) -> bool:
-    """Return whether somebody listens there."""
+def is_heard(address: Path) -> bool:
+    """Return whether a process listens on the Unix socket."""
     with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as peer, suppress(OSError):
-        return peer.connect_ex(str(where)) == 0
-    return False  # no socket has a path so long
+        return peer.connect_ex(str(address)) == 0
+    return False  # the path is too long for a socket
 
 
 def is_ours(peer: socket.socket) -> bool:
-    """Return whether the other end belongs to this user, by the kernel's word."""
+    """Return whether the socket's peer runs as this user (SO_PEERCRED)."""
     size = CREDENTIALS.size
-    found = peer.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, size)
-    _, uid, _ = CREDENTIALS.unpack(found)
+    credentials = peer.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, size)
+    _, uid, _ = CREDENTIALS.unpack(credentials)
     return bool(uid == os.getuid())
 
 
-def _value(where: Path, request: keyring.AnyRequest) -> str:
-    answer = _ask(where, request)
+def _request_value(address: Path, request: keyring.AnyRequest) -> str:
+    answer = _request(address, request)
     if answer is None:
-        raise ConfigError("cannot use the agent: it left; run `edgectl key unlock`")
+        raise ConfigError(
+            "cannot use the key agent: it exited; run `edgectl key unlock`"
+        )
     if answer.problem:
         raise ConfigError(answer.problem)
     return answer.value
 
 
-def _ask(where: Path, request: keyring.AnyRequest) -> KeyAnswer | None:
-    """Return the agent's answer, None when there is no agent of ours."""
+def _request(address: Path, request: keyring.AnyRequest) -> KeyAnswer | None:
+    """Return the agent's response, or None if no agent is running."""
     with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as peer:
         peer.settimeout(ANSWER_WITHIN)
         try:
-            peer.connect(str(where))
+            peer.connect(str(address))
         except OSError:
             return None
         if not is_ours(peer):
-            raise ConfigError(f"cannot use {where}: it is another user's agent")
+            raise ConfigError(f"cannot use {address}: it is another user's agent")
         try:
             peer.sendall(msgspec.json.encode(request) + b"\n")
             with peer.makefile("rb") as stream:
                 line = stream.readline(keyring.MESSAGE_MAX)
         except OSError:
-            return None  # it left at this very moment
+            return None  # the agent has just exited
     try:
         return msgspec.json.decode(line, type=KeyAnswer) if line else None
     except msgspec.MsgspecError as error:
-        problem = f"cannot understand the agent at {where}: {error}"
+        problem = f"cannot parse the response of the key agent at {address}: {error}"
         raise ConfigError(f"{problem}; run `edgectl key lock`") from error
 
 
-def start(module: str, where: Path) -> None:
-    """Start a module with a socket that listens already, so nobody has to wait.
+def start(module: str, address: Path) -> None:
+    """Start a module as a daemon on a socket that already listens, so no caller waits.
 
-    The process outlives the shell, so it inherits only the variables that it needs.
-    The others may hold passwords, which would stay readable in ``/proc/PID/environ``.
+    The process outlives the shell, so it inherits only the variables that it needs. The
+    others may hold passwords, which would stay readable in ``/proc/PID/environ``.
     """
-    import subprocess  # 5 ms that a deploy need not pay
+    import subprocess  # imported late: saves a deploy 5 ms
 
-    with _listening(where) as listener:
-        number = listener.fileno()
-        # It forks and returns: the agent is nobody's child.
+    with _listen(address) as listener:
+        descriptor = listener.fileno()
+        # The module forks and its parent returns, so the daemon is detached.
         subprocess.run(
             (
                 sys.executable,
                 "-Pm",
                 module,
-                str(number),
-                str(where),
+                str(descriptor),
+                str(address),
             ),
-            pass_fds=(number,),
+            pass_fds=(descriptor,),
             stdin=subprocess.DEVNULL,
             stdout=subprocess.DEVNULL,
             stderr=subprocess.DEVNULL,
@@ -185,20 +187,20 @@ def start(module: str, where: Path) -> None:
         )
 
 
-def _listening(where: Path) -> socket.socket:
-    if len(os.fsencode(where)) > PATH_MAX:
-        problem = f"cannot start the agent: the path {where} is too long for a socket"
+def _listen(address: Path) -> socket.socket:
+    if len(os.fsencode(address)) > PATH_MAX:
+        problem = f"cannot start the agent: the path {address} is too long for a socket"
         raise ConfigError(f"{problem}; set EDGE_HOME to a shorter one")
     listener = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
     try:
-        where.parent.mkdir(mode=files.PRIVATE_FOLDER, parents=True, exist_ok=True)
-        where.parent.chmod(files.PRIVATE_FOLDER)
+        address.parent.mkdir(mode=files.PRIVATE_FOLDER, parents=True, exist_ok=True)
+        address.parent.chmod(files.PRIVATE_FOLDER)
         with suppress(FileNotFoundError):
-            where.unlink()
-        listener.bind(str(where))
-        where.chmod(files.PRIVATE)
+            address.unlink()
+        listener.bind(str(address))
+        address.chmod(files.PRIVATE)
         listener.listen(BACKLOG)
     except OSError as error:
         listener.close()
-        raise ConfigError(f"cannot start the agent at {where}: {error}") from error
+        raise ConfigError(f"cannot start the agent at {address}: {error}") from error
     return listener

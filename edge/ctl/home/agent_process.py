@@ -1,9 +1,9 @@
-"""The agent itself: one small process that holds operator keys until their time is up.
+"""The key agent: a small process that holds operator keys until they expire.
 
-Started by `edge.ctl.home.agent` with a socket that listens already. Other processes of
-the same user may ask it, as with ssh-agent; none may look into it (it is not dumpable,
-which also keeps it out of core files). It answers one request at a time, and leaves
-when no key is left to hold.
+`edge.ctl.home.agent` starts it with a socket that already listens. As with ssh-agent,
+any process of the same user may send requests, but none can read its memory: it is not
+dumpable, which also keeps it out of core files. It serves one request at a time and
+exits when it holds no key.
 """
 
 import ctypes
@@ -23,9 +23,9 @@ from edge.ctl.home.keyring import Keyring
 
 
 def main(arguments: list[str]) -> None:
-    """Leave a child behind that serves on an inherited socket; return at once.
+    """Fork a child that serves on the inherited socket, and exit at once.
 
-    Nothing else is imported before the fork: whoever starts the agent waits for it.
+    Nothing else is imported before the fork, because the caller waits for it.
     """
     if os.fork():
         os._exit(0)
@@ -38,22 +38,22 @@ if __name__ == "__main__":
     main(sys.argv[1:])
 
 
-REQUEST_WITHIN = 5.0  # seconds; a silent peer must not keep the others waiting longer
-FIRST_KEY_WITHIN = 30.0  # seconds; who started it brings the key at once
-LOOK_EVERY = 60.0  # seconds; sleeping longer would outlast a suspended machine's clock
-SHORTEST = 0.001  # seconds; 0 would not wait, less is not a timeout at all
+REQUEST_WITHIN = 5.0  # seconds; a silent client blocks the others this long
+FIRST_KEY_WITHIN = 30.0  # seconds; the caller adds the key at once
+LOOK_EVERY = 60.0  # seconds; timeouts do not count time in suspend
+SHORTEST = 0.001  # seconds; a timeout of 0 would not wait at all
 PR_SET_DUMPABLE = 4  # linux/prctl.h
 
 
-def serve(number: int, path: Path) -> None:
+def serve(descriptor: int, path: Path) -> None:
     """Serve on an inherited listening socket until no key is left."""
-    _hide()
+    _disable_dumps()
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(0))
-    with socket.socket(fileno=number) as listener:
+    with socket.socket(fileno=descriptor) as listener:
         try:
             _serve(listener)
         finally:
-            # Before the socket closes: whoever finds no socket starts another agent.
+            # Unlink before closing: a client that finds no socket starts another agent.
             with suppress(OSError):
                 path.unlink()
 
@@ -81,7 +81,7 @@ def _answer(peer: socket.socket, ring: Keyring) -> None:
     peer.sendall(msgspec.json.encode(ring.answer(line, _now())) + b"\n")
 
 
-def _hide() -> None:
+def _disable_dumps() -> None:
     resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
     ctypes.CDLL(None, use_errno=True).prctl(PR_SET_DUMPABLE, 0, 0, 0, 0)
 

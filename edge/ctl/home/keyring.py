@@ -1,8 +1,8 @@
-"""What the agent remembers and answers: operator keys, each until its time is up.
+"""The key agent's protocol and state: operator keys with an expiry time.
 
-The agent signs documents of ours and nothing else, so that a program of the same user
-cannot have it sign for another system. It opens sealed boxes. It never gives a seed
-back, and holds no root key.
+The agent signs only Tutti documents, so a program of the same user cannot make it sign
+for another system. It also opens sealed boxes. It never returns a seed and holds no
+root key.
 """
 
 import binascii
@@ -24,11 +24,11 @@ TYPE_WITHIN = 64  # bytes; the payload type follows its length
 
 
 class Request(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """One thing asked of the agent."""
+    """A request to the key agent."""
 
 
 class Add(Request, frozen=True, tag="add"):
-    """Hold an operator key for so many seconds."""
+    """Hold an operator key for ``hold_for`` seconds."""
 
     name: Short
     seeds: Annotated[str, Meta(max_length=128)]
@@ -50,15 +50,15 @@ class Open(Request, frozen=True, tag="open"):
 
 
 class Show(Request, frozen=True, tag="show"):
-    """Say which keys are held."""
+    """List the keys that the agent holds."""
 
 
 class Forget(Request, frozen=True, tag="forget"):
-    """Drop every key and leave."""
+    """Drop every key and exit."""
 
 
 class HeldKey(msgspec.Struct, frozen=True, kw_only=True):
-    """A key in the agent, without what is private."""
+    """The public part of a key in the agent."""
 
     name: str
     public: str
@@ -68,7 +68,7 @@ class HeldKey(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class KeyAnswer(msgspec.Struct, frozen=True, kw_only=True):
-    """What came of a request: a value, keys, or a problem."""
+    """The key agent's response: a value, a list of keys, or an error."""
 
     value: str = ""
     keys: tuple[HeldKey, ...] = ()
@@ -81,15 +81,15 @@ AnyRequest = Add | Sign | Open | Show | Forget
 class Keyring(Struct):
     """Operator keys by public key, with the time each is dropped.
 
-    ``now`` is CLOCK_BOOTTIME everywhere: a suspended laptop does not stop it.
+    ``now`` is CLOCK_BOOTTIME everywhere: it keeps counting during suspend.
     """
 
     held: dict[str, tuple[OperatorKey, float]] = field(default_factory=dict)
     was_used: bool = False
-    """Whether it ever held a key: an agent that holds none any more leaves."""
+    """Whether it ever held a key; if so, the agent exits once it is empty."""
 
     def drop_expired(self, now: float) -> None:
-        """Forget the keys whose time is up."""
+        """Drop the keys that have expired."""
         self.held = {
             public: (key, until)
             for public, (key, until) in self.held.items()
@@ -102,18 +102,18 @@ class Keyring(Struct):
         return min((until for _, until in self.held.values()), default=None)
 
     def answer(self, data: bytes, now: float) -> KeyAnswer:
-        """Return the answer to an encoded request; never raises for what it says."""
+        """Return the response to an encoded request; bad input never raises."""
         try:
             request = msgspec.json.decode(data, type=AnyRequest)
         except (msgspec.MsgspecError, RecursionError) as error:
             return KeyAnswer(problem=f"cannot read the request: {error}")
         self.drop_expired(now)
         try:
-            return self._answer(request, now)
+            return self._dispatch(request, now)
         except (binascii.Error, ValueError, TrustError) as error:
-            return KeyAnswer(problem=f"cannot answer: {error}")
+            return KeyAnswer(problem=f"cannot serve the request: {error}")
 
-    def _answer(self, request: AnyRequest, now: float) -> KeyAnswer:
+    def _dispatch(self, request: AnyRequest, now: float) -> KeyAnswer:
         match request:
             case Add():
                 return self._add(request, now)
@@ -122,7 +122,7 @@ class Keyring(Struct):
             case Open():
                 return self._open(request)
             case Show():
-                return KeyAnswer(keys=self._shown(now))
+                return KeyAnswer(keys=self._list(now))
             case Forget():
                 self.held = {}
                 return KeyAnswer()
@@ -130,7 +130,7 @@ class Keyring(Struct):
     def _add(self, request: Add, now: float) -> KeyAnswer:
         body = sealing.from_text(request.seeds)
         if len(body) != 2 * sealing.SEED_BYTES:
-            return KeyAnswer(problem="cannot hold the key: not two seeds")
+            return KeyAnswer(problem="cannot add the key: expected two seeds")
         key = keys.from_seeds(request.name, body)
         self.held[key.public] = (key, now + request.hold_for)
         self.was_used = True
@@ -141,7 +141,7 @@ class Keyring(Struct):
         message = sealing.from_text(request.message)
         is_ours = envelope.TYPE_PREFIX.encode() in message[:TYPE_WITHIN]
         if not (message.startswith(DOCUMENT) and is_ours):
-            return KeyAnswer(problem="cannot sign: it is no document of ours")
+            return KeyAnswer(problem="cannot sign: it is not a Tutti document")
         return KeyAnswer(value=sealing.to_text(key.signer.sign(message)))
 
     def _open(self, request: Open) -> KeyAnswer:
@@ -151,10 +151,10 @@ class Keyring(Struct):
 
     def _key(self, public: str) -> OperatorKey:
         if public not in self.held:
-            raise ValueError("the key is not held; run `edgectl key unlock`")
+            raise ValueError("the key is locked; run `edgectl key unlock`")
         return self.held[public][0]
 
-    def _shown(self, now: float) -> tuple[HeldKey, ...]:
+    def _list(self, now: float) -> tuple[HeldKey, ...]:
         return tuple(
             HeldKey(name=key.name, public=public, seal=key.seal, left=until - now)
             for public, (key, until) in sorted(self.held.items())

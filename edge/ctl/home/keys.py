@@ -1,11 +1,11 @@
-"""Root and operator keys as files of this machine, and how they are unlocked.
+"""Root and operator key files: creating, encrypting and unlocking them.
 
-A key file is JSON, 0600. What is private in it is encrypted under a passphrase
-(argon2id, XSalsa20-Poly1305), or plain when that was asked for. The cost of guessing
-is stored beside it, so it can rise later without making old files unreadable.
+A key file is JSON with mode 0600. Its private part is encrypted with a passphrase
+(argon2id, XSalsa20-Poly1305), or unencrypted on request. The KDF cost is stored in the
+file, so it can be raised later without making old files unreadable.
 
-The root key signs trust documents alone, and never enters the agent. The operator key
-is two: one signs, one opens what was sealed to the operators.
+The root key signs only trust documents and never enters the agent. An operator key is a
+pair: one key signs, the other decrypts what was sealed to the operators.
 """
 
 import os
@@ -31,19 +31,19 @@ KEY_FILE_MAX = 16 * 1024  # bytes; ours have under 600
 # libsodium's "moderate": 256 MiB and 0.6 s a guess here.
 OPERATIONS = 3
 MEMORY = 256 * 1024 * 1024
-MEMORY_MAX = 4 * 1024**3  # a bent file must not ask for all the memory there is
+MEMORY_MAX = 4 * 1024**3  # a tampered file must not exhaust memory
 OPERATIONS_MAX = 64
 PASSPHRASE_MIN = 8  # characters; fewer are guessed in hours, argon2id or not
 PASSPHRASE_MAX = 1024
 ENVIRONMENT = "EDGE_PASSPHRASE_FILE"
-UNPROTECTED = ", or leave the key without one by --no-passphrase"
+UNPROTECTED = ", or create an unencrypted key with --no-passphrase"
 
 Kind = Literal["root", "operator"]
 ELSEWHERE: dict[Kind, str] = {
     "root": "name a copy with --root-key",
     "operator": "make one here with `edgectl key make`",
 }
-"""What helps where the machine that holds the key is not at hand."""
+"""What to suggest when the key is not on this machine."""
 
 
 class KeyFile(Value, frozen=True):
@@ -67,7 +67,7 @@ class KeyFile(Value, frozen=True):
 
 
 class OperatorKey(msgspec.Struct, frozen=True, kw_only=True):
-    """An operator's unlocked key, here or in the agent."""
+    """An operator's unlocked key, held in this process or in the agent."""
 
     name: str
     public: str
@@ -79,9 +79,9 @@ class OperatorKey(msgspec.Struct, frozen=True, kw_only=True):
 def make(
     kind: Kind, name: str, passphrase: str | None, memory: int = MEMORY
 ) -> KeyFile:
-    """Return a new key as it will be written; ``passphrase`` None leaves it plain.
+    """Generate a key; it stays unencrypted if ``passphrase`` is None.
 
-    ``memory`` is what each guess of the passphrase will take, in bytes.
+    ``memory`` is the number of bytes that each passphrase guess needs.
     """
     count = 1 if kind == "root" else 2
     body = secrets.token_bytes(count * sealing.SEED_BYTES)
@@ -90,10 +90,10 @@ def make(
         kind=kind,
         name=name,
         public=public,
-        seal=_opening(body).public if kind == "operator" else "",
+        seal=_opening_key(body).public if kind == "operator" else "",
         body=sealing.to_text(body),
     )
-    return plain if passphrase is None else _lock(plain, body, passphrase, memory)
+    return plain if passphrase is None else _encrypt(plain, body, passphrase, memory)
 
 
 def write(path: Path, key: KeyFile) -> None:
@@ -103,9 +103,9 @@ def write(path: Path, key: KeyFile) -> None:
 
 
 def read(path: Path, kind: Kind = "operator") -> KeyFile:
-    """Return the key in a file; raise `ConfigError` if it cannot be used or trusted.
+    """Read a key file; raise `ConfigError` if it cannot be used or trusted.
 
-    Raises `KeyMissing` where there is none; ``kind`` is the one that was looked for.
+    Raises `KeyMissing` if there is no file; ``kind`` names the key in that error.
     """
     content = files.read(path, at_most=KEY_FILE_MAX)
     if content is None:
@@ -120,11 +120,11 @@ def read(path: Path, kind: Kind = "operator") -> KeyFile:
 
 
 def seeds(key: KeyFile, passphrase: str | None) -> bytes:
-    """Return what is private in a key; raise `ConfigError` for a wrong passphrase."""
+    """Return a key's private seeds; raise `ConfigError` for a wrong passphrase."""
     try:
         body = sealing.from_text(key.body)
         if key.is_locked:
-            body = _unlock(key, body, passphrase or "")
+            body = _decrypt(key, body, passphrase or "")
     except (CryptoError, ValueError, TypeError) as error:
         what = f"the {key.kind} key of {key.name!r}"
         problem = f"cannot unlock {what}: wrong passphrase, or the file is damaged"
@@ -136,24 +136,24 @@ def seeds(key: KeyFile, passphrase: str | None) -> bytes:
 
 def root(path: Path) -> sealing.SigningKey:
     """Return the root key, asking for its passphrase when it has one."""
-    key = _of_kind(path, "root")
-    return sealing.SigningKey(seeds(key, _passphrase_of(key)))
+    key = _read_kind(path, "root")
+    return sealing.SigningKey(seeds(key, _ask_passphrase(key)))
 
 
 def unlock(path: Path, instead: str = "") -> tuple[OperatorKey, bytes]:
     """Return an operator key from its file, and its seeds for the agent.
 
-    ``instead`` is what else helps where no passphrase can be asked for.
+    ``instead`` is an extra hint for the error when there is no terminal to prompt on.
     """
-    key = _of_kind(path, "operator")
-    body = seeds(key, _passphrase_of(key, instead))
+    key = _read_kind(path, "operator")
+    body = seeds(key, _ask_passphrase(key, instead))
     return from_seeds(key.name, body), body
 
 
 def from_seeds(name: str, body: bytes) -> OperatorKey:
-    """Return the operator key that 64 bytes of seeds make."""
+    """Return the operator key derived from 64 bytes of seeds."""
     signer = sealing.SigningKey(body[: sealing.SEED_BYTES])
-    opener = _opening(body)
+    opener = _opening_key(body)
     return OperatorKey(
         name=name,
         public=signer.public,
@@ -165,19 +165,19 @@ def from_seeds(name: str, body: bytes) -> OperatorKey:
 
 def new_passphrase(subject: str) -> str:
     """Return a passphrase for a new key, typed twice or read from its file."""
-    said = _from_file()
-    passphrase = _typed(f"New passphrase for {subject}: ", said, UNPROTECTED)
+    from_file = _passphrase_from_file()
+    passphrase = _prompt(f"New passphrase for {subject}: ", from_file, UNPROTECTED)
     if len(passphrase) < PASSPHRASE_MIN:
         problem = f"cannot use a passphrase of {len(passphrase)} characters"
-        raise ConfigError(f"{problem}: at least {PASSPHRASE_MIN}")
-    if _typed("The same again: ", said) != passphrase:
-        raise ConfigError("cannot use the passphrase: the two differ; try again")
+        raise ConfigError(f"{problem}: at least {PASSPHRASE_MIN} are required")
+    if _prompt("Repeat the passphrase: ", from_file) != passphrase:
+        raise ConfigError("cannot use the passphrase: the entries differ; try again")
     return passphrase
 
 
 @contextmanager
 def said_once(passphrase: str | None) -> Iterator[None]:
-    """Have what is asked for in here answered by a passphrase that was just typed."""
+    """Answer passphrase prompts inside the block with one that was just typed."""
     if passphrase is None or os.environ.get(ENVIRONMENT):
         yield
         return
@@ -191,11 +191,11 @@ def said_once(passphrase: str | None) -> Iterator[None]:
         os.close(descriptor)
 
 
-def _lock(plain: KeyFile, body: bytes, passphrase: str, memory: int) -> KeyFile:
+def _encrypt(plain: KeyFile, body: bytes, passphrase: str, memory: int) -> KeyFile:
     salt = secrets.token_bytes(sodium.crypto_pwhash_SALTBYTES)
     nonce = secrets.token_bytes(sodium.crypto_secretbox_NONCEBYTES)
-    stretched = _stretched(passphrase, salt, OPERATIONS, memory)
-    box = nonce + sodium.crypto_secretbox(body, nonce, stretched)
+    derived = _derive_key(passphrase, salt, OPERATIONS, memory)
+    box = nonce + sodium.crypto_secretbox(body, nonce, derived)
     return msgspec.structs.replace(
         plain,
         body=sealing.to_text(box),
@@ -205,17 +205,17 @@ def _lock(plain: KeyFile, body: bytes, passphrase: str, memory: int) -> KeyFile:
     )
 
 
-def _unlock(key: KeyFile, box: bytes, passphrase: str) -> bytes:
+def _decrypt(key: KeyFile, box: bytes, passphrase: str) -> bytes:
     salt = sealing.from_text(key.salt)
-    stretched = _stretched(passphrase, salt, key.operations, key.memory)
+    derived = _derive_key(passphrase, salt, key.operations, key.memory)
     nonce, body = (
         box[: sodium.crypto_secretbox_NONCEBYTES],
         box[sodium.crypto_secretbox_NONCEBYTES :],
     )
-    return sodium.crypto_secretbox_open(body, nonce, stretched)
+    return sodium.crypto_secretbox_open(body, nonce, derived)
 
 
-def _stretched(passphrase: str, salt: bytes, operations: int, memory: int) -> bytes:
+def _derive_key(passphrase: str, salt: bytes, operations: int, memory: int) -> bytes:
     return sodium.crypto_pwhash_alg(
         sodium.crypto_secretbox_KEYBYTES,
         passphrase.encode(),
@@ -226,11 +226,11 @@ def _stretched(passphrase: str, salt: bytes, operations: int, memory: int) -> by
     )
 
 
-def _opening(body: bytes) -> sealing.OpeningKey:
+def _opening_key(body: bytes) -> sealing.OpeningKey:
     return sealing.OpeningKey(body[sealing.SEED_BYTES :])
 
 
-def _of_kind(path: Path, kind: Kind) -> KeyFile:
+def _read_kind(path: Path, kind: Kind) -> KeyFile:
     key = read(path, kind)
     if key.kind != kind:
         raise ConfigError(f"cannot use {path}: it is the {key.kind} key, not {kind}")
@@ -238,47 +238,49 @@ def _of_kind(path: Path, kind: Kind) -> KeyFile:
 
 
 def _check_private(path: Path) -> None:
-    """A key that others can read has to be taken for known; ssh refuses it too."""
+    """Reject a key that other users can read, as ssh does: it may be compromised."""
     if stat.S_IMODE(path.stat().st_mode) & 0o077:
         problem = f"cannot use the key {path}: others on this machine may read it"
         raise ConfigError(f"{problem}; run `chmod 600 {path}`, or replace the key")
 
 
-def _passphrase_of(key: KeyFile, instead: str = "") -> str | None:
+def _ask_passphrase(key: KeyFile, instead: str = "") -> str | None:
     if not key.is_locked:
         return None
-    said = _from_file()
-    return _typed(f"Passphrase of the {key.kind} key {key.name!r}: ", said, instead)
+    from_file = _passphrase_from_file()
+    return _prompt(
+        f"Passphrase of the {key.kind} key {key.name!r}: ", from_file, instead
+    )
 
 
-def _from_file() -> str | None:
-    """Return the passphrase in the file that the environment names, None for none."""
-    chosen = os.environ.get(ENVIRONMENT)
-    if not chosen:
+def _passphrase_from_file() -> str | None:
+    """Return the passphrase from ``EDGE_PASSPHRASE_FILE``, or None if it is not set."""
+    path = os.environ.get(ENVIRONMENT)
+    if not path:
         return None
-    content = files.read(Path(chosen), at_most=PASSPHRASE_MAX)
+    content = files.read(Path(path), at_most=PASSPHRASE_MAX)
     if content is None:
-        raise ConfigError(f"cannot read the passphrase: there is no {chosen}")
+        raise ConfigError(f"cannot read the passphrase: there is no {path}")
     try:
         return content.decode().strip("\r\n")
     except UnicodeDecodeError as error:
-        raise ConfigError(f"cannot read the passphrase in {chosen}: no text") from error
+        raise ConfigError(f"cannot read {path}: the passphrase is not text") from error
 
 
-def _typed(prompt: str, said: str | None, instead: str = "") -> str:
-    """Return what a file said already, or what a person types at the terminal."""
-    if said is not None:
-        return said
+def _prompt(prompt: str, from_file: str | None, instead: str = "") -> str:
+    """Return the passphrase from the file if there is one, or else prompt for it."""
+    if from_file is not None:
+        return from_file
     import getpass
 
     if not _has_terminal():
-        advice = f"name a file that holds it in {ENVIRONMENT}{instead}"
+        advice = f"set {ENVIRONMENT} to a file that contains it{instead}"
         raise ConfigError(f"cannot ask for a passphrase: no terminal; {advice}")
     return getpass.getpass(prompt)
 
 
 def _has_terminal() -> bool:
-    """Return whether `getpass` asks a person: stdin may be a secret on its way."""
+    """Return whether `getpass` can prompt; stdin may be a pipe with a secret."""
     try:
         os.close(os.open("/dev/tty", os.O_RDWR | os.O_NOCTTY))
     except OSError:

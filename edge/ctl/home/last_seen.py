@@ -1,9 +1,9 @@
-"""What this machine saw and signed, so that no hub can take it back in time.
+"""The local trust store: protects against a hub that rolls documents back.
 
-Per context: the chain of trust documents as they came, and for every other stream the
-newest counter and digest. A hub restored from a backup, or one that lies, then shows
-something older and is found out; and no number is ever signed twice, because it is on
-this disk before the document leaves (`reserve`).
+For each context it keeps the chain of trust documents, and the newest counter and
+digest of every other stream. A hub that was restored from a backup, or that lies,
+serves something older and is detected. No version number is signed twice, because it is
+saved here before the document is sent (`reserve`).
 """
 
 from collections.abc import Collection
@@ -29,7 +29,7 @@ HEADS_MAX = 256 * 1024 * 1024  # bytes; some million streams
 
 
 class Seen(Value, frozen=True):
-    """The newest of a stream."""
+    """The counter and digest of the newest document seen in a stream."""
 
     counter: tuple[int, ...]
     digest: str
@@ -37,28 +37,28 @@ class Seen(Value, frozen=True):
 
 
 class Heads(Value, frozen=True):
-    """The whole of ``heads.json``."""
+    """The content of ``heads.json``."""
 
     heads: dict[str, Seen] = {}  # noqa: RUF012 - msgspec copies it
     signed: dict[str, int] = {}  # noqa: RUF012
-    """Stream → the highest version this machine put its name to."""
+    """Stream → the highest version that this machine has signed."""
     names: dict[str, str] = {}  # noqa: RUF012
     """Node name → the device that had it first."""
     first_seen: dict[str, float] = {}  # noqa: RUF012
     """Device → when this machine first saw it as a member, epoch seconds."""
     approvals: dict[str, Approval] = {}  # noqa: RUF012
-    """Device → every operator's approval of it: the hub shows the newest one only."""
+    """Device → every operator's approval of it; the hub serves only the newest."""
 
 
 class Names(Value, frozen=True):
-    """The whole of ``names.json``: what a shell may complete; nothing rests on it."""
+    """The content of ``names.json``, which is used only for shell completion."""
 
     nodes: tuple[str, ...] = ()
     deployments: tuple[str, ...] = ()
 
 
 class Memory(Struct, kw_only=True):
-    """One context's memory, with the ledger it makes."""
+    """What one context has verified and signed, with the resulting trust ledger."""
 
     folder: Path
     ledger: Ledger
@@ -70,23 +70,23 @@ class Memory(Struct, kw_only=True):
     signed: dict[str, int] = field(default_factory=dict)
     first_seen: dict[str, float] = field(default_factory=dict)
     served: set[str] = field(default_factory=set)
-    """Streams the hub showed in this run."""
+    """The streams that the hub served during this command."""
     taken: dict[str, int] = field(default_factory=dict)
-    """Stream → the number that a removed operator used there, as the hub holds it."""
+    """Stream → the version that a removed operator used there, as the hub has it."""
 
     def take(self, data: bytes, now: float) -> Accepted | Known | Refused:
-        """Judge an envelope, remember it if it counts, and say what it is worth.
+        """Verify an envelope, record it if it is valid, and return the verdict.
 
-        The hub took it in before, by the rules of that day.
+        The hub accepted it earlier, under the rules of that time.
         """
         verdict = trust.judge(data, self.ledger, now, is_held=True)
         if isinstance(verdict, Refused):
             return verdict
         document = verdict.document
         self.served.add(document.stream)
-        approvals = len(self._words(document))
+        approvals = len(self._approvals(document))
         self.ledger.record(verdict)
-        if isinstance(verdict, Accepted) or len(self._words(document)) > approvals:
+        if isinstance(verdict, Accepted) or len(self._approvals(document)) > approvals:
             self.is_saved = False
         if isinstance(verdict, Accepted) and document.stream == "trust":
             self.chain.append(data)
@@ -96,15 +96,15 @@ class Memory(Struct, kw_only=True):
             self.is_saved = False
         return verdict
 
-    def _words(self, document: Document) -> tuple[Word, ...]:
-        """Return who approved the device that a document is about."""
+    def _approvals(self, document: Document) -> tuple[Word, ...]:
+        """Return the approvals of the device that a node document describes."""
         if not isinstance(document, Node):
             return ()
         approval = self.ledger.approvals.get(document.device)
         return approval.words if approval else ()
 
     def saw(self, data: bytes) -> None:
-        """Remember that the hub did show a stream, although it was refused."""
+        """Record that the hub served a stream, although its document was rejected."""
         try:
             sealed = envelope.decode(data)
             document = documents.parse(sealed.payload_type, sealed.body)
@@ -115,29 +115,31 @@ class Memory(Struct, kw_only=True):
             self.taken[document.stream] = document.counter[0]
 
     def next_version(self, stream: str) -> int:
-        """Return the number after every one that was seen or signed here."""
+        """Return a version above every one that was seen or signed here."""
         head = self.ledger.head(stream)
         seen = head.counter[0] if head else 0
         return max(seen, self.signed.get(stream, 0), self.taken.get(stream, 0)) + 1
 
     def reserve(self, *documents: Document) -> None:
-        """Write down the numbers of documents that are about to leave."""
-        for each in documents:
-            if each.stream:
-                number = each.counter[0]
-                self.signed[each.stream] = max(number, self.signed.get(each.stream, 0))
+        """Save documents' versions before they are sent, so that none is reused."""
+        for document in documents:
+            if document.stream:
+                number = document.counter[0]
+                self.signed[document.stream] = max(
+                    number, self.signed.get(document.stream, 0)
+                )
         self.save()
 
     def leave_names(self) -> None:
-        """Note what the hub showed in this run, for the shell."""
+        """Cache the names that the hub served during this command, for completion."""
         before = names(self.folder)
-        after = _renamed(before, self.ledger, self.served)
+        after = _updated_names(before, self.ledger, self.served)
         if after != before:
-            with suppress(OSError):  # a full disk keeps nobody from working
+            with suppress(OSError):  # a full disk must not fail the command
                 (self.folder / NAMES).write_bytes(msgspec.json.encode(after))
 
     def hidden(self, prefix: str) -> tuple[str, ...]:
-        """Return streams this machine saw that the hub did not show in this run."""
+        """Return the streams seen earlier that the hub did not serve this time."""
         seen = {each for each in self.ledger.heads if each.startswith(prefix)}
         return tuple(sorted(seen - self.served))
 
@@ -162,50 +164,50 @@ def names(folder: Path) -> Names:
 
 
 def load(folder: Path, fleet: str, anchor: str) -> Memory:
-    """Return a context's memory; raise `StoreError` when it was damaged."""
+    """Load a context's trust store; raise `StoreError` if it is damaged."""
     ledger = Ledger(fleet=fleet, anchor=anchor)
     chain = _chain(folder)
     for data in chain:
         verdict = trust.judge(data, ledger, None)
         if not isinstance(verdict, Accepted):
-            raise _damaged(folder / TRUST, "one of its documents does not count")
+            raise _damaged(folder / TRUST, "one of its documents is invalid")
         ledger.record(verdict)
-    kept = _read(folder)
-    head, seen = ledger.head("trust"), kept.heads.get("trust")
+    stored = _read(folder)
+    head, seen = ledger.head("trust"), stored.heads.get("trust")
     if seen is not None and (head is None or head.counter < seen.counter):
         raise _damaged(folder / TRUST, "it is older than what this machine saw")
-    memory = Memory(folder=folder, ledger=ledger, chain=chain)
-    ledger.heads.update(_heads(kept))
-    ledger.names.update(kept.names)
-    ledger.approvals.update(kept.approvals)
-    memory.signed.update(kept.signed)
-    memory.first_seen.update(kept.first_seen)
-    return memory
+    store = Memory(folder=folder, ledger=ledger, chain=chain)
+    ledger.heads.update(_heads(stored))
+    ledger.names.update(stored.names)
+    ledger.approvals.update(stored.approvals)
+    store.signed.update(stored.signed)
+    store.first_seen.update(stored.first_seen)
+    return store
 
 
 def demand(verdict: Accepted | Known | Refused, subject: str) -> None:
-    """Raise `TrustError` for a refusal of something that was needed."""
+    """Raise `TrustError` if the verdict rejects a required document."""
     if isinstance(verdict, Refused):
         problem = f"cannot trust {subject}: {verdict.problem}"
         raise TrustError(verdict.reason, problem)
 
 
-def _renamed(before: Names, ledger: Ledger, served: Collection[str]) -> Names:
-    """Return the names there are now, by the streams that the hub showed."""
+def _updated_names(before: Names, ledger: Ledger, served: Collection[str]) -> Names:
+    """Return the completion names, updated from the streams that the hub served."""
     nodes, deployments = set(before.nodes), set(before.deployments)
     for name, device in ledger.names.items():
         if f"member/{device}" in served:
-            is_there = device in ledger.members and not ledger.is_revoked(device)
-            (nodes.add if is_there else nodes.discard)(name)
+            exists = device in ledger.members and not ledger.is_revoked(device)
+            (nodes.add if exists else nodes.discard)(name)
     for kind, _, name in (stream.partition("/") for stream in served):
         if kind == "deployment":
-            is_there = name in ledger.deployments
-            (deployments.add if is_there else deployments.discard)(name)
+            exists = name in ledger.deployments
+            (deployments.add if exists else deployments.discard)(name)
     return Names(nodes=tuple(sorted(nodes)), deployments=tuple(sorted(deployments)))
 
 
 def _chain(folder: Path) -> list[bytes]:
-    """Return the envelopes of the file, one in each line."""
+    """Return the envelopes in the trust file, which has one on each line."""
     content = files.read(folder / TRUST, at_most=TRUST_MAX)
     return content.split(b"\n") if content else []
 
@@ -222,47 +224,47 @@ def _damaged(path: Path, why: str) -> StoreError:
     return StoreError(f"cannot use {path}: {why}; restore it from a backup")
 
 
-def _heads(kept: Heads) -> dict[str, Head]:
+def _heads(stored: Heads) -> dict[str, Head]:
     return {
         stream: Head(counter=seen.counter, digest=seen.digest, scope=seen.scope)
-        for stream, seen in kept.heads.items()
+        for stream, seen in stored.heads.items()
         if stream != "trust"
     }
 
 
-def _merged(memory: Memory, kept: Heads) -> Heads:
-    """Return what both know: the newer head, the higher number, the first name."""
-    heads = dict(kept.heads)
-    for stream, head in memory.ledger.heads.items():
+def _merged(store: Memory, stored: Heads) -> Heads:
+    """Merge with the file: the newer head, higher version and first name win."""
+    heads = dict(stored.heads)
+    for stream, head in store.ledger.heads.items():
         before = heads.get(stream)
         if before is None or before.counter < head.counter:
             heads[stream] = Seen(
                 counter=head.counter, digest=head.digest, scope=head.scope
             )
-    signed = dict(kept.signed)
-    for stream, number in memory.signed.items():
+    signed = dict(stored.signed)
+    for stream, number in store.signed.items():
         signed[stream] = max(number, signed.get(stream, 0))
     return Heads(
         heads=heads,
         signed=signed,
-        names=_all_names(memory.ledger, kept),
-        first_seen={**memory.first_seen, **kept.first_seen},
-        approvals={**kept.approvals, **_all_approvals(memory.ledger, kept)},
+        names=_all_names(store.ledger, stored),
+        first_seen={**store.first_seen, **stored.first_seen},
+        approvals={**stored.approvals, **_all_approvals(store.ledger, stored)},
     )
 
 
-def _all_names(ledger: Ledger, kept: Heads) -> dict[str, str]:
-    """Return who has each name first; a revoked device has none to defend."""
-    first = {n: d for n, d in kept.names.items() if not ledger.is_revoked(d)}
-    return {**kept.names, **ledger.names, **first}
+def _all_names(ledger: Ledger, stored: Heads) -> dict[str, str]:
+    """Return the first owner of each device name; a revoked device loses its claim."""
+    first = {n: d for n, d in stored.names.items() if not ledger.is_revoked(d)}
+    return {**stored.names, **ledger.names, **first}
 
 
-def _all_approvals(ledger: Ledger, kept: Heads) -> dict[str, Approval]:
-    """Return the approvals seen here, with what other commands learned of the same."""
-    found = {}
+def _all_approvals(ledger: Ledger, stored: Heads) -> dict[str, Approval]:
+    """Return the approvals seen here, merged with those that other commands saved."""
+    approvals = {}
     for device, seen in ledger.approvals.items():
-        other = kept.approvals.get(device, seen)
-        words = other.words if other.member == seen.member else ()
-        every = tuple(dict.fromkeys((*words, *seen.words)))
-        found[device] = Approval(member=seen.member, words=every)
-    return found
+        other = stored.approvals.get(device, seen)
+        signed = other.words if other.member == seen.member else ()
+        every = tuple(dict.fromkeys((*signed, *seen.words)))
+        approvals[device] = Approval(member=seen.member, words=every)
+    return approvals

@@ -1,7 +1,7 @@
-"""Where a join file goes: to a file of its own, or to stdout.
+"""Writes a join file to a private file or to stdout.
 
-Its key is nowhere else. So the file is on disk before the hub hears of the token, and
-what cannot be printed afterwards is said to be lost.
+Its key exists nowhere else. So the file is on disk before the token is submitted, and a
+failure to print it is reported as a lost key.
 """
 
 import os
@@ -22,9 +22,9 @@ OTHERS = stat.S_IRGRP | stat.S_IROTH
 
 @contextmanager
 def written(file: Path | None, text: str, token: str) -> Iterator[None]:
-    """Have the text in a new private file while the token is handed in.
+    """Write the text to a new private file while the token is submitted.
 
-    It is removed when that fails. Without a file nothing happens.
+    The file is removed if submitting fails. Without a file, nothing happens.
     """
     if file is None:
         yield
@@ -35,9 +35,9 @@ def written(file: Path | None, text: str, token: str) -> Iterator[None]:
     except (RequestError, TrustError):
         files.remove(file)
         raise
-    except BaseException:  # the answer may have been lost on its way
+    except BaseException:  # the hub's response may have been lost
         files.remove(file)
-        problem = f"the hub may know token {token}, and nobody has its key"
+        problem = f"the hub may have accepted token {token}, but its key is lost"
         terminal.tell(
             f"edgectl: {problem}: if it is in `edgectl token list`, revoke it"
         )
@@ -45,21 +45,21 @@ def written(file: Path | None, text: str, token: str) -> Iterator[None]:
 
 
 def printed(text: str, token: str) -> None:
-    """Print the text; raise `StoreError`, with what to do then, if it cannot be."""
-    if found := _open_to_others():
-        problem = f"others on this machine may read {found}"
-        advice = f"run `chmod 600 {found}`, and use --file next time"
-        terminal.tell(f"edgectl: {problem}: {advice}")
+    """Print the text; raise `StoreError` with a remedy if that fails."""
+    if path := _world_readable_stdout():
+        problem = f"others on this machine may read {path}"
+        advice = f"run `chmod 600 {path}`, and use --file next time"
+        terminal.tell(f"warning: {problem}: {advice}")
     try:
         click.echo(text, nl=False)
     except OSError as error:
-        problem = f"cannot write the join file: {error.strerror}; nobody has its key"
+        problem = f"cannot write the join file: {error.strerror}; its key is lost"
         advice = f"run `edgectl token revoke {token}`, and use --file next time"
         raise StoreError(f"{problem}: {advice}") from error
 
 
-def _open_to_others() -> str:
-    """Return the file that stdout is, if not only its owner can read it, else ""."""
+def _world_readable_stdout() -> str:
+    """Return the path of stdout if it is a file that others can read, else ""."""
     with suppress(OSError, ValueError, AttributeError):  # closed, or no real file
         descriptor = sys.stdout.fileno()
         mode = os.fstat(descriptor).st_mode

@@ -41,7 +41,7 @@ def test_the_current_context_is_found_without_a_name(tmp_path):
 
 def test_an_unknown_context_is_not_found(tmp_path):
     """It ends with 3 and names those there are."""
-    with pytest.raises(Ended, match="there are: shop") as caught:
+    with pytest.raises(Ended, match="available: shop") as caught:
         contexts.get("farm", a_home(tmp_path, "shop"))
     assert caught.value.code == 3
 
@@ -87,7 +87,7 @@ def test_using_the_current_context_again_keeps_the_one_before(tmp_path):
 
 def test_a_taken_name_is_refused(tmp_path):
     """Nobody's keys are written over."""
-    with pytest.raises(ConfigError, match="there is one already"):
+    with pytest.raises(ConfigError, match="already exists"):
         contexts.create_context("shop", SHOP, a_home(tmp_path, "shop"))
 
 
@@ -112,7 +112,7 @@ def test_a_folder_is_not_moved_over_another(tmp_path):
     contexts.context_folder("shop", tmp_path).mkdir(parents=True)
     ready = tmp_path / ".new"
     ready.mkdir()
-    with pytest.raises(ConfigError, match="there is one already"):
+    with pytest.raises(ConfigError, match="already exists"):
         contexts.place("shop", SHOP, ready, tmp_path)
 
 
@@ -169,5 +169,5 @@ def test_a_variable_chooses_for_one_shell(tmp_path, monkeypatch):
     assert contexts.get(home=path)[0] == "shop"
     assert contexts.get("lab", path)[0] == "lab"
     monkeypatch.setenv("EDGE_CONTEXT", "farm")
-    with pytest.raises(Ended, match="'farm' of EDGE_CONTEXT; there are: lab, shop"):
+    with pytest.raises(Ended, match="'farm' of EDGE_CONTEXT; available: lab, shop"):
         contexts.get(home=path)

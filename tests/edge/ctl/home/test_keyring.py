@@ -50,7 +50,7 @@ def test_a_document_is_signed(ring):
 def test_nothing_else_is_signed(ring, message):
     """A program of the same user cannot use the key against another system."""
     answer = ask(ring, Sign(key=KEY, message=sealing.to_text(message)))
-    assert answer.problem == "cannot sign: it is no document of ours"
+    assert answer.problem == "cannot sign: it is not a Tutti document"
 
 
 def test_a_box_is_opened(ring):
@@ -70,7 +70,7 @@ def test_a_key_is_dropped_when_its_time_is_up(ring):
     """Nobody signs from a laptop that was left on."""
     message = sealing.to_text(message_of(a.deployment()))
     assert ask(ring, Sign(key=KEY, message=message), now=99.0).value
-    assert "not held" in ask(ring, Sign(key=KEY, message=message), now=100.0).problem
+    assert "is locked" in ask(ring, Sign(key=KEY, message=message), now=100.0).problem
     assert ring.next_end is None
 
 

@@ -130,9 +130,13 @@ def test_who_has_no_terminal_is_told_what_helps(tmp_path, locked):
         check=True,
     )
     unlock, before, new = done.stdout.splitlines()
-    assert unlock.endswith("no terminal; name a file that holds it in " + FILE)
-    assert before.endswith(f"{FILE}, or run `edgectl key unlock` at a terminal first")
-    assert new.endswith(f"{FILE}, or leave the key without one by --no-passphrase")
+    assert unlock.endswith(f"no terminal; set {FILE} to a file that contains it")
+    assert before.endswith(
+        "contains it, or run `edgectl key unlock` at a terminal first"
+    )
+    assert new.endswith(
+        "contains it, or create an unencrypted key with --no-passphrase"
+    )
 
 
 def test_a_key_file_is_for_its_owner_alone(tmp_path):
