@@ -1,8 +1,8 @@
-"""Open this to change how short commands begin at once while a key is unlocked.
+"""The command server, which makes short commands start fast while a key is unlocked.
 
-Loading takes most of a short command. So one `edgectl` stands by, loaded; it has no key
-and knows no fleet. What a command is, it learns from whoever typed it: words, streams,
-folder and environment (`client`). It then makes a copy of itself that does the work
-(`server`). Whatever is unlike, and whatever fails before that, leaves the command to
-begin as ever.
+Imports take most of a short command's time, so one preloaded `edgectl` process waits;
+it has no key and knows no fleet. The `client` sends it the arguments, streams, working
+directory and environment, and the `server` forks to run the command. If the two
+processes differ, or anything fails before the fork, the command runs in its own
+process.
 """

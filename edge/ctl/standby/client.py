@@ -1,7 +1,7 @@
-"""Has a command done by the `edgectl` that stands by.
+"""Sends a command to the command server.
 
-Every command pays for what is imported here: nothing that Python has not loaded anyway,
-until somebody else is at work.
+Every command pays for this module's imports. Until the server has taken over, it
+imports only what Python has loaded anyway.
 """
 
 import _socket
@@ -13,32 +13,32 @@ SOCKET = "standby.sock"
 COMMANDS = frozenset(
     {"delete", "deploy", "describe", "diff", "get", "plan", "ps", "why"}
 )
-"""Those that somebody types often, and that start no other programs."""
+"""Commands that are used often and start no other programs."""
 KINDS = ("PYTHON", "LD_", "MALLOC_", "OPENSSL_")
-"""Variables that a program heeds when it starts; `agent.start` passes them on."""
+"""Variables that a process reads at startup; `agent.start` passes them on."""
 NAMESPACES = "cgroup", "mnt", "net", "pid", "user", "uts"
 OWN_FILES = b"/dev/fd/", b"/proc/self/", b"/proc/thread-self/"
-"""Names for what one process has open, as a shell's `<(…)` makes them."""
+"""Paths to a process's own open files, as a shell's `<(…)` creates them."""
 CREDENTIALS = 12
-"""Bytes: of a process, its user and its group (``struct ucred`` of Linux)."""
-TAKES, TAKES_WITHIN = b"+", 2.0  # seconds, in which it may still be loading
+"""The size of Linux's ``struct ucred``: pid, uid and gid."""
+TAKES, TAKES_WITHIN = b"+", 2.0  # seconds; the server may still be loading
 SIZE = 4
-"""Bytes that say how long the rest is."""
+"""The size of a request's length prefix."""
 KILLED = 128
-"""A shell adds the signal to it."""
+"""A shell adds the signal number to this for the exit code."""
 
 
 def beginning() -> str:
-    """Return all that a program is given when it starts and cannot change later."""
-    known = os.environ.items()
+    """Describe the process attributes that are fixed at startup, for comparison."""
+    variables = os.environ.items()
     with open("/proc/self/limits", "rb") as file:  # noqa: PTH123 - see below
         limits = file.read()
     return repr(
         (
             sys.executable,
             sys.getfilesystemencoding(),
-            sorted((k, v) for k, v in known if k.startswith(KINDS)),
-            # Loading pathlib would take as long as all of this.
+            sorted((k, v) for k, v in variables if k.startswith(KINDS)),
+            # Importing pathlib would take as long as all of this.
             [os.readlink(f"/proc/self/ns/{each}") for each in NAMESPACES],  # noqa: PTH115
             os.stat("/").st_ino,  # noqa: PTH116
             (os.getuid(), os.getgid(), os.getgroups()),
@@ -49,64 +49,64 @@ def beginning() -> str:
 
 
 def path() -> str:
-    """Return where one stands by for this user and this home."""
-    known = os.environ.get
-    config = known("XDG_CONFIG_HOME") or f"{known('HOME')}/.config"
-    folder = known("EDGE_HOME") or f"{known('XDG_RUNTIME_DIR') or config}/tutti"
+    """Return the command server's socket for this user and this home."""
+    getenv = os.environ.get
+    config = getenv("XDG_CONFIG_HOME") or f"{getenv('HOME')}/.config"
+    folder = getenv("EDGE_HOME") or f"{getenv('XDG_RUNTIME_DIR') or config}/tutti"
     return f"{folder}/{SOCKET}"
 
 
-def run(words: Sequence[str]) -> None:
-    """Have a command done, and end as it ends; return where nobody stands by for it."""
+def run(arguments: Sequence[str]) -> None:
+    """Run a command on the server and exit with its code; return if that cannot be."""
     streams = sys.stdin, sys.stdout, sys.stderr
-    if not words or words[0] not in COMMANDS or None in streams:
+    if not arguments or arguments[0] not in COMMANDS or None in streams:
         return
     peer = _socket.socket(_socket.AF_UNIX, _socket.SOCK_STREAM)
     peer.settimeout(TAKES_WITHIN)
     try:
         peer.connect(path())
-        if not _is_ours(peer) or not _is_handed_over(peer, words):
+        if not _is_same_user(peer) or not _send_request(peer, arguments):
             return
     except OSError:
         return
     os._exit(_wait(peer))
 
 
-def _is_ours(peer: _socket.socket) -> bool:
-    found = peer.getsockopt(_socket.SOL_SOCKET, _socket.SO_PEERCRED, CREDENTIALS)
-    return int.from_bytes(found[4:8], sys.byteorder) == os.getuid()
+def _is_same_user(peer: _socket.socket) -> bool:
+    credentials = peer.getsockopt(_socket.SOL_SOCKET, _socket.SO_PEERCRED, CREDENTIALS)
+    return int.from_bytes(credentials[4:8], sys.byteorder) == os.getuid()
 
 
-def _is_handed_over(peer: _socket.socket, words: Sequence[str]) -> bool:
-    """Tell the other what was typed, and where; return whether it does it."""
+def _send_request(peer: _socket.socket, arguments: Sequence[str]) -> bool:
+    """Send the command and its context; return whether the server accepted it."""
     umask = os.umask(0o77)
     os.umask(umask)
     streams = sys.stdin, sys.stdout, sys.stderr
-    told = (
+    fields = (
         os.fsencode(beginning()),
         str(umask).encode(),
         *(f"{each.encoding} {each.errors}".encode() for each in streams),
-        str(len(words)).encode(),
-        *map(os.fsencode, words),
+        str(len(arguments)).encode(),
+        *map(os.fsencode, arguments),
         *(key + b"=" + value for key, value in os.environb.items()),
     )
-    said = b"\0".join(told)
-    if any(each in said for each in OWN_FILES) or _asks_elsewhere():
+    request = b"\0".join(fields)
+    if any(each in request for each in OWN_FILES) or _has_separate_tty():
         return False
-    here = os.open(".", os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
-    descriptors = b"".join(e.to_bytes(4, sys.byteorder) for e in (0, 1, 2, here))
+    cwd = os.open(".", os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
+    descriptors = b"".join(e.to_bytes(4, sys.byteorder) for e in (0, 1, 2, cwd))
     rights = (_socket.SOL_SOCKET, _socket.SCM_RIGHTS, descriptors)
-    peer.sendmsg([len(said).to_bytes(SIZE, "big")], [rights])
-    os.close(here)
-    while said:
-        said = said[peer.send(said) :]
+    peer.sendmsg([len(request).to_bytes(SIZE, "big")], [rights])
+    os.close(cwd)
+    while request:
+        request = request[peer.send(request) :]
     return peer.recv(1) == TAKES
 
 
-def _asks_elsewhere() -> bool:
-    """Return whether a passphrase is asked for at a terminal that is not our stdin.
+def _has_separate_tty() -> bool:
+    """Return whether a passphrase prompt would use a terminal other than stdin.
 
-    Only this process can open it.
+    Only this process can open that terminal.
     """
     if os.isatty(0):
         return False
@@ -118,24 +118,26 @@ def _asks_elsewhere() -> bool:
 
 
 def _wait(peer: _socket.socket) -> int:
-    """Return the exit code once there is one; what stops us stops the command."""
-    import signal  # the command has begun meanwhile
+    """Wait for the command's exit code, and forward signals to it."""
+    import signal  # imported late; the command is already running
 
     peer.settimeout(None)
 
-    def pass_on(number: int, _frame: object) -> None:
+    def forward(number: int, _frame: object) -> None:
         if number != signal.SIGTSTP:
             peer.send(bytes([number]))
             return
-        peer.send(bytes([signal.SIGSTOP]))  # the other has no terminal to heed a TSTP
+        peer.send(
+            bytes([signal.SIGSTOP])
+        )  # without a terminal, the server ignores TSTP
         os.kill(os.getpid(), signal.SIGSTOP)
         peer.send(bytes([signal.SIGCONT]))
 
     try:
-        for each in (signal.SIGINT, signal.SIGTSTP):
-            if signal.getsignal(each) != signal.SIG_IGN:
-                signal.signal(each, pass_on)
-        said = peer.recv(1)
-    except (KeyboardInterrupt, OSError):  # it ends with the connection
-        said = b""
-    return said[0] if said else KILLED + signal.SIGTERM
+        for signum in (signal.SIGINT, signal.SIGTSTP):
+            if signal.getsignal(signum) != signal.SIG_IGN:
+                signal.signal(signum, forward)
+        reply = peer.recv(1)
+    except (KeyboardInterrupt, OSError):  # closing the connection ends the command
+        reply = b""
+    return reply[0] if reply else KILLED + signal.SIGTERM

@@ -1,7 +1,7 @@
-"""The `edgectl` that stands by: loaded, and copied for each command.
+"""The command server: a preloaded `edgectl` that forks for each command.
 
-Started by `edge.ctl.home.agent` with a socket that listens already, and there as long
-as the agent is. It begins nothing that was loaded from files which are others by now.
+`edge.ctl.home.agent` starts it with a socket that already listens, and it lives as long
+as the key agent. It exits if a file that it imported has changed.
 """
 
 import gc
@@ -26,52 +26,52 @@ from edge.errors import ConfigError
 COMMANDS = ("deploy", "describe", "plan", "show", "why")
 LOADED = (
     *(f"edge.ctl.commands.{name}" for name in COMMANDS),
-    # What a deploy loads only while the hub answers.
+    # Modules that a deploy otherwise imports while it waits for the hub.
     *(f"edge.ctl.deploy.{name}" for name in ("delivery", "manifests", "watch")),
 )
 LOOK_EVERY = 60.0
-"""Seconds between looks whether the agent is still there."""
+"""Seconds between checks that the key agent is still running."""
 REQUEST_WITHIN = 5.0  # seconds
-LEAVES_WITHIN, WAITS = 2.0, 0.002  # seconds; the agent answers, then it ends
+LEAVES_WITHIN, WAITS = 2.0, 0.002  # seconds; the agent replies, then exits
 REQUEST_MAX = 4 << 20
-"""Bytes: Linux gives a program no more words and variables than about 2 MiB."""
+"""Bytes; Linux limits arguments and environment to about 2 MiB."""
 STREAMS = 3
 
 
 class Typed(Struct, frozen=True, kw_only=True):
-    """A command as somebody typed it."""
+    """A command line with the context that it was typed in."""
 
     beginning: str
-    """What it was given by whoever started it, as `client.beginning` has it."""
+    """The client's startup attributes (`client.process_fingerprint`)."""
     umask: int
     streams: tuple[str, ...]
-    """Encoding of each, and what is done with what it cannot say."""
+    """The encoding and error handler of stdin, stdout and stderr."""
     words: tuple[str, ...]
     environment: dict[bytes, bytes]
 
 
 def begin() -> None:
-    """Have one stand by while the agent holds a key."""
-    where = Path(client.path())
-    if not agent.is_heard(where):
-        with suppress(ConfigError):  # the key is unlocked, and that was asked for
-            agent.start(__name__, where)
+    """Start the command server, which runs while the agent holds a key."""
+    address = Path(client.path())
+    if not agent.is_heard(address):
+        with suppress(ConfigError):  # unlocking the key has succeeded anyway
+            agent.start(__name__, address)
 
 
 def end() -> None:
-    """Have it see that the agent left, and leave as well."""
+    """Wait for the agent to exit, then wake the server so that it exits too."""
     until = time.monotonic() + LEAVES_WITHIN
     while agent.path().exists() and time.monotonic() < until:
         time.sleep(WAITS)
     agent.is_heard(Path(client.path()))
 
 
-def parse(said: bytes) -> Typed:
-    """Return what `client` tells; raise `ValueError` for anything else."""
-    beginning, umask, first, second, third, count, *rest = said.split(b"\0")
+def parse(data: bytes) -> Typed:
+    """Parse a request from `client`; raise `ValueError` if it is malformed."""
+    fingerprint, umask, first, second, third, count, *rest = data.split(b"\0")
     size = int(count)
     return Typed(
-        beginning=os.fsdecode(beginning),
+        beginning=os.fsdecode(fingerprint),
         umask=int(umask),
         streams=tuple(each.decode() for each in (first, second, third)),
         words=tuple(map(os.fsdecode, rest[:size])),
@@ -79,71 +79,71 @@ def parse(said: bytes) -> Typed:
     )
 
 
-def _pair(said: bytes) -> tuple[bytes, bytes]:
-    key, _, value = said.partition(b"=")
+def _pair(entry: bytes) -> tuple[bytes, bytes]:
+    key, _, value = entry.partition(b"=")
     return key, value
 
 
 def main(arguments: list[str]) -> None:
-    """Leave a child behind that stands by at an inherited socket; return at once."""
+    """Fork a child that serves on the inherited socket, and exit at once."""
     if os.fork():
         os._exit(0)
     with socket.socket(fileno=int(arguments[0])) as listener:
         try:
-            _stand_by(listener)
+            _serve(listener)
         finally:
             with suppress(OSError):
                 Path(client.path()).unlink()
 
 
-def _stand_by(listener: socket.socket) -> None:
-    signal.signal(signal.SIGCHLD, signal.SIG_IGN)  # copies need no burial
+def _serve(listener: socket.socket) -> None:
+    signal.signal(signal.SIGCHLD, signal.SIG_IGN)  # reap children automatically
     for name in LOADED:
         import_module(name)
     gc.collect()
     gc.freeze()
-    files = _files()
+    files = _module_mtimes()
     listener.settimeout(LOOK_EVERY)
-    while agent.is_heard(agent.path()) and files == _files(files):
+    while agent.is_heard(agent.path()) and files == _module_mtimes(files):
         with suppress(TimeoutError):
             peer, _ = listener.accept()
-            if not agent.path().exists() or files != _files(files):
+            if not agent.path().exists() or files != _module_mtimes(files):
                 return
             if not os.fork():
                 listener.close()
-                _attend(peer)
+                _handle_connection(peer)
             peer.close()
 
 
-def _files(known: dict[str, int] | None = None) -> dict[str, int]:
-    """Return when each file changed that something was loaded from."""
+def _module_mtimes(known: dict[str, int] | None = None) -> dict[str, int]:
+    """Return the modification time of each imported file."""
     names = known or {
         str(each.__file__): 0 for each in list(sys.modules.values()) if _has_file(each)
     }
-    found = {}
+    mtimes = {}
     for name in names:
         with suppress(OSError):
-            found[name] = Path(name).stat().st_mtime_ns
-    return found
+            mtimes[name] = Path(name).stat().st_mtime_ns
+    return mtimes
 
 
 def _has_file(module: object) -> bool:
     return isinstance(getattr(module, "__file__", None), str)
 
 
-def _attend(peer: socket.socket) -> None:
-    """Have one command done, and tell how it ended; never return."""
+def _handle_connection(peer: socket.socket) -> None:
+    """Run one command and send its exit code; never return."""
     code = 1
     try:
         signal.signal(signal.SIGCHLD, signal.SIG_DFL)
         peer.settimeout(REQUEST_WITHIN)
-        asked = _receive(peer) if agent.is_ours(peer) else None
-        if asked is not None:
+        request = _receive(peer) if agent.is_ours(peer) else None
+        if request is not None:
             peer.sendall(client.TAKES)
             if child := os.fork():
                 peer.sendall(bytes([follow(peer, child)]))
             else:
-                _become(*asked)
+                _run_command(*request)
         code = 0
     except KeyboardInterrupt:  # before the command began
         code = Exit.INTERRUPTED
@@ -152,48 +152,48 @@ def _attend(peer: socket.socket) -> None:
 
 
 def _receive(peer: socket.socket) -> tuple[Typed, list[int]] | None:
-    """Return a request and its open files, None where it has to begin anew."""
+    """Return a request and its descriptors, or None if the client must run it."""
     size, descriptors, _, _ = socket.recv_fds(peer, client.SIZE, STREAMS + 1)
     length = int.from_bytes(size, "big")
     if len(descriptors) != STREAMS + 1 or length > REQUEST_MAX:
         return None
-    said = b""
-    while len(said) < length:
-        if not (piece := peer.recv(length - len(said))):
+    data = b""
+    while len(data) < length:
+        if not (piece := peer.recv(length - len(data))):
             return None
-        said += piece
-    request = parse(said)
-    is_alike = request.beginning == client.beginning()
-    return (request, descriptors) if is_alike else None
+        data += piece
+    request = parse(data)
+    is_compatible = request.beginning == client.beginning()
+    return (request, descriptors) if is_compatible else None
 
 
 def follow(peer: socket.socket, child: int) -> int:
-    """Return how a command ended; pass on that somebody wants it to."""
-    ends = os.pidfd_open(child)
+    """Return the command's exit code, forwarding the client's signals to it."""
+    pidfd = os.pidfd_open(child)
     watched = select.poll()
-    watched.register(ends, select.POLLIN)
+    watched.register(pidfd, select.POLLIN)
     watched.register(peer, select.POLLIN)
     while True:
         ready = {number for number, _ in watched.poll()}
-        if ends in ready:
+        if pidfd in ready:
             _, status = os.waitpid(child, 0)
             code = os.waitstatus_to_exitcode(status)
             return code if code >= 0 else client.KILLED - code
-        said = peer.recv(1)
-        os.kill(child, said[0] if said else signal.SIGTERM)
-        if not said:
+        received = peer.recv(1)
+        os.kill(child, received[0] if received else signal.SIGTERM)
+        if not received:
             watched.unregister(peer)
 
 
-def _become(request: Typed, descriptors: list[int]) -> None:
-    """Be the command, in the place where it was typed; never return."""
+def _run_command(request: Typed, descriptors: list[int]) -> None:
+    """Take on the client's context and run the command; never return."""
     signal.signal(signal.SIGINT, signal.default_int_handler)
     signal.signal(signal.SIGTERM, signal.SIG_DFL)
-    for number, given in enumerate(descriptors[:STREAMS]):
-        os.dup2(given, number)
+    for number, descriptor in enumerate(descriptors[:STREAMS]):
+        os.dup2(descriptor, number)
     os.fchdir(descriptors[STREAMS])
-    for given in descriptors:
-        os.close(given)
+    for descriptor in descriptors:
+        os.close(descriptor)
     os.umask(request.umask)
     os.environb.clear()
     os.environb.update(request.environment)
@@ -205,11 +205,11 @@ def _become(request: Typed, descriptors: list[int]) -> None:
     import_module("edge.install.programs").begin()
 
 
-def _stream(number: int, mode: str, spelled: str) -> TextIO:
-    """Return a standard stream as Python makes it."""
-    encoding, errors = spelled.split()
+def _stream(number: int, mode: str, codec: str) -> TextIO:
+    """Open a standard stream the way Python does at startup."""
+    encoding, errors = codec.split()
     has_lines = number == STREAMS - 1 or os.isatty(number)
-    made = open(  # noqa: SIM115 - it ends with us
+    stream = open(  # noqa: SIM115 - open until exit
         number,
         mode,
         buffering=1 if has_lines else -1,
@@ -217,7 +217,7 @@ def _stream(number: int, mode: str, spelled: str) -> TextIO:
         errors=errors,
         closefd=False,
     )
-    return cast("TextIO", made)
+    return cast("TextIO", stream)
 
 
 if __name__ == "__main__":
