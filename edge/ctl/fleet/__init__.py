@@ -1,1 +1,1 @@
-"""Open this to change trust, operators and devices of a fleet."""
+"""The operator's view of a fleet: trust, operators, devices and their usage."""

@@ -1,14 +1,14 @@
-"""Which devices an operator's word may be given to in bulk, and that word itself.
+"""Device approval: which devices qualify in bulk, and the node documents for it.
 
-The chain root → operator → voucher → member says that a device holds the join key. A
-leaked seed can do that too, so secrets need a `node` document on top. In bulk it is
-given only to a device that
+The chain root → operator → voucher → member proves that a device holds the join key. A
+leaked seed proves that too, so secrets also need a `node` document. A device is
+approved in bulk only if
 
-- joined by a voucher this machine saw open when it first saw the device,
-- of which no more devices joined than it allows (a leak shows as one too many),
-- and that was not revoked.
+* its voucher was still open when this machine first saw the device,
+* no more devices used the voucher than it allows (a leak shows as one too many), and
+* it was not revoked.
 
-Any other is named with the reason, for a person to approve by name.
+Any other device is reported with the reason, for an operator to approve by name.
 """
 
 from collections.abc import Iterable, Mapping
@@ -24,13 +24,13 @@ LABEL_RULE = "write key=value in letters, digits, '.', '_', '-' (and '/' in keys
 
 
 class Device(msgspec.Struct, frozen=True, kw_only=True):
-    """A member as an operator's word describes it, or will by default."""
+    """An enrolled device with its site and labels, from its approval or its voucher."""
 
     enrolled: Enrolled
     site: str
     labels: Mapping[str, str]
     node: Node | None
-    """The operator's newest word, None before there is one."""
+    """The newest node document that an operator signed, None before the first."""
 
     @property
     def name(self) -> str:
@@ -44,36 +44,36 @@ class Device(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def devices(ledger: Ledger) -> tuple[Device, ...]:
-    """Return the members that were not revoked, by name."""
-    found = (
+    """Return the members that were not revoked, sorted by name."""
+    members = (
         _device(ledger, each)
         for each in ledger.members.values()
         if not ledger.is_revoked(each.member.device)
     )
-    return tuple(sorted(found, key=lambda device: device.name))
+    return tuple(sorted(members, key=lambda device: device.name))
 
 
 def refusal(
     device: Device, ledger: Ledger, first_seen: Mapping[str, float], now: float
 ) -> str | None:
-    """Return why a device is not approved in bulk, None when it may be."""
+    """Return why a device cannot be approved in bulk, or None if it can."""
     voucher = ledger.vouchers[device.enrolled.member.voucher]
     joined = len(ledger.uses.get(voucher.id, ()))
     if joined > voucher.uses:
         return (
-            f"{joined} devices joined by token {voucher.id}, "
-            f"which was good for {voucher.uses}: it may have leaked"
+            f"{joined} devices joined with token {voucher.id}, "
+            f"which allows {voucher.uses}: it may have leaked"
         )
     seen = first_seen.get(device.id, now)
     if not voucher.opens_at <= seen < voucher.closes_at:
-        return f"this machine first saw it after token {voucher.id} had closed"
+        return f"this machine first saw it after token {voucher.id} had expired"
     return None
 
 
 def word(device: Device, version: int, scope: str, now: float) -> Node:
-    """Return the first or next word on a device by an operator of ``scope``.
+    """Return a device's first or next node document, for an operator of ``scope``.
 
-    Site, labels and scheduling are as they were.
+    Site, labels and scheduling are unchanged.
     """
     return Node(
         fleet=device.enrolled.member.fleet,
@@ -90,7 +90,7 @@ def word(device: Device, version: int, scope: str, now: float) -> Node:
 
 
 def scheduled(node: Node, scheduling: Scheduling, *, leave_data: bool = False) -> Node:
-    """Return the word with another scheduling; ``leave_data`` lasts until the next."""
+    """Return the document with new scheduling; ``leave_data`` lasts until the next."""
     from edge.placement.volumes import LEAVE_DATA
 
     labels = {key: value for key, value in node.labels.items() if key != LEAVE_DATA}
@@ -100,7 +100,7 @@ def scheduled(node: Node, scheduling: Scheduling, *, leave_data: bool = False) -
 
 
 def labelled(node: Node, changes: Iterable[str]) -> Node:
-    """Return the word with labels set (``key=value``) and removed (``key-``)."""
+    """Return the document with labels set (``key=value``) and removed (``key-``)."""
     labels = dict(node.labels)
     for change in changes:
         if change.endswith("-") and LABEL_KEY.fullmatch(change[:-1]):
@@ -111,13 +111,15 @@ def labelled(node: Node, changes: Iterable[str]) -> Node:
 
 
 def parse_labels(texts: Iterable[str]) -> dict[str, str]:
-    """Return the labels people typed; raise `ConfigError` for what is none."""
+    """Parse ``key=value`` labels; raise `ConfigError` for an invalid one."""
     labels: dict[str, str] = {}
     for text in texts:
         key, separator, value = text.partition("=")
         if not separator or not is_label(key, value):
             problem = f"cannot use the label {text!r}: {LABEL_RULE}"
-            hint = "; fact. labels are the device's own" if "fact." in key else ""
+            hint = (
+                "; fact. labels are set by the device itself" if "fact." in key else ""
+            )
             raise ConfigError(problem + hint)
         if key in labels:
             raise ConfigError(f"cannot set the label {key!r} twice")
@@ -127,5 +129,5 @@ def parse_labels(texts: Iterable[str]) -> dict[str, str]:
 
 def _device(ledger: Ledger, enrolled: Enrolled) -> Device:
     node = ledger.nodes.get(enrolled.member.device)
-    said: Node | Voucher = node or ledger.vouchers[enrolled.member.voucher]
-    return Device(enrolled=enrolled, site=said.site, labels=said.labels, node=node)
+    source: Node | Voucher = node or ledger.vouchers[enrolled.member.voucher]
+    return Device(enrolled=enrolled, site=source.site, labels=source.labels, node=node)

@@ -1,8 +1,8 @@
-"""The fleet as placement sees it, from signed words and the hub's figures.
+"""Builds the scheduler's input from signed documents and the hub's rows.
 
-Site, labels, scheduling and what is sealed come from documents this machine judged;
-memory, ports, presence and where replicas are come from the hub, which may be wrong
-about them and then is surprised by its own devices, not trusted by them.
+Site, labels, scheduling and secrets come from documents that this machine verified.
+Memory, ports, presence and replica locations come from the hub. If those are wrong, the
+plan is inaccurate, but devices do not trust them.
 """
 
 from collections.abc import Collection, Iterable, Mapping
@@ -21,9 +21,9 @@ from edge.trust import Ledger
 
 
 def nodes(rows: Iterable[NodeRow], ledger: Ledger) -> tuple[NodeView, ...]:
-    """Return the devices of the fleet that were not revoked, by name."""
+    """Return the scheduler's view of each unrevoked device, sorted by name."""
     known = {device.name: device for device in approval.devices(ledger)}
-    held = _held(ledger)
+    held = _secrets_by_device(ledger)
     views = (
         _view(row, known.get(row.name), held.get(row.id, ()))
         for row in rows
@@ -42,7 +42,7 @@ def labelled(
 def relabelled(
     views: tuple[NodeView, ...], labels: Mapping[str, Mapping[str, str]]
 ) -> tuple[NodeView, ...]:
-    """Return the devices with more labels, by name."""
+    """Return the views with extra labels, given by device name."""
     return tuple(
         replace(view, labels={**view.labels, **labels[view.name]})
         if view.name in labels
@@ -51,9 +51,9 @@ def relabelled(
     )
 
 
-def with_labels(views: Iterable[NodeView], words: Iterable[Node]) -> list[NodeView]:
-    """Return the devices that these node documents are about, with their labels."""
-    labels = {word.name: word.labels for word in words}
+def with_labels(views: Iterable[NodeView], documents: Iterable[Node]) -> list[NodeView]:
+    """Return the views of the devices in these node documents, with their labels."""
+    labels = {word.name: word.labels for word in documents}
     return [
         replace(
             view,
@@ -68,15 +68,15 @@ def with_labels(views: Iterable[NodeView], words: Iterable[Node]) -> list[NodeVi
 def current(
     rows: Iterable[ReplicaRow], deployments: Iterable[Deployment]
 ) -> dict[Slot, Held]:
-    """Return where slots are, as placement takes it."""
-    places = {
+    """Return the device of each replica slot, in the form that the scheduler takes."""
+    assigned = {
         Slot(row.slot): NodeName(row.node) for row in rows if row.node and row.wanted
     }
-    return placement.held(deployments, places)
+    return placement.held(deployments, assigned)
 
 
 def places(rows: Iterable[ReplicaRow], deployment: str) -> Mapping[Slot, NodeName]:
-    """Return where the slots of one deployment are or are about to be."""
+    """Return the device that each slot of one deployment is assigned to."""
     return {
         Slot(row.slot): NodeName(row.node)
         for row in rows
@@ -94,23 +94,23 @@ def left_behind(
 
 
 def running(
-    rows: Iterable[ReplicaRow], versions: Iterable[Deployment]
+    rows: Iterable[ReplicaRow], revisions: Iterable[Deployment]
 ) -> Mapping[Slot, Workload]:
-    """Return what slots run that are at one of these versions of a deployment."""
+    """Return the workload of each slot that runs one of these revisions."""
     known = {
         (each.name, each.version, workload.name): workload
-        for each in versions
+        for each in revisions
         for workload in each.workloads
     }
-    found = (
+    pairs = (
         (row.slot, known.get((row.deployment, row.revision, row.workload)))
         for row in rows
     )
-    return {Slot(slot): workload for slot, workload in found if workload is not None}
+    return {Slot(slot): workload for slot, workload in pairs if workload is not None}
 
 
 def disks(rows: Iterable[NodeRow]) -> Mapping[NodeName, int]:
-    """Return the bytes free where images go, of devices that said so."""
+    """Return the free bytes for images on each device that reported them."""
     return {
         NodeName(row.name): row.facts.disk
         for row in rows
@@ -150,20 +150,20 @@ def _view(
         ports=facts.ports if facts else (),
         volumes=row.volumes,
         former_slots=tuple(map(Slot, row.former_slots or ())),
-        # By the documents, or by the hub's word.
+        # According to the documents or to the hub.
         sealed=frozenset((*held, *row.sealed)),
     )
 
 
 def _scheduling(row: NodeRow, device: approval.Device | None) -> Scheduling:
-    """Return the hub's word where no document of a device is at hand."""
+    """Return the scheduling state, from the hub if the device has no document here."""
     if device is not None:
         return "active"
-    words: tuple[Scheduling, ...] = ("cordoned", "drained")
-    return next((each for each in words if each == row.scheduling), "active")
+    states: tuple[Scheduling, ...] = ("cordoned", "drained")
+    return next((each for each in states if each == row.scheduling), "active")
 
 
-def _held(ledger: Ledger) -> Mapping[str, list[str]]:
+def _secrets_by_device(ledger: Ledger) -> Mapping[str, list[str]]:
     """Return device id → the secrets sealed to it."""
     held: dict[str, list[str]] = {}
     for name, recipients in ledger.secrets.items():

@@ -1,8 +1,8 @@
-"""A command's first questions, on their way before edgectl has loaded.
+"""Prefetches a command's first hub requests while edgectl is still importing.
 
-Loading takes most of a short command. So the hub is asked meanwhile, as it was reached
-the last time; what it answers counts only once the fleet is opened and finds the same
-hub behind the same authority (`edge.ctl.fleet.fleet.Fleet.ask_ahead`).
+Imports take most of a short command's time, so the requests use the cached session
+meanwhile. The responses are used only if the opened fleet has the same hub and CA
+(`edge.ctl.fleet.fleet.Fleet.prefetch`).
 """
 
 import time
@@ -20,7 +20,7 @@ from edge.errors import EdgeError
 
 
 class Beginning(Struct, frozen=True, kw_only=True):
-    """Questions that were asked."""
+    """Requests in flight, and the cached session that they were sent with."""
 
     session: Session
     ahead: Ahead
@@ -28,27 +28,27 @@ class Beginning(Struct, frozen=True, kw_only=True):
 
 @cache
 def begin_deploy(context: str | None) -> Beginning | None:
-    """Ask what a deploy asks first, and have devices get ready; None without a session.
+    """Prefetch for a deploy and let devices prepare; None without a session.
 
-    Once for each context. What is wrong with it is told by whoever opens it.
+    Runs once for each context. Errors are reported later, when the fleet is opened.
     """
-    if (found := _connection(context)) is None:
+    if (cached := _connection(context)) is None:
         return None
-    kept, connection = found
-    headers = {"Authorization": f"Bearer {kept.token}", "Tutti-Deploying": "yes"}
-    ahead = Ahead(connection, paths.planning(kept.trust), headers)
-    return Beginning(session=kept, ahead=ahead)
+    saved, connection = cached
+    headers = {"Authorization": f"Bearer {saved.token}", "Tutti-Deploying": "yes"}
+    ahead = Ahead(connection, paths.planning(saved.trust), headers)
+    return Beginning(session=saved, ahead=ahead)
 
 
 @cache
 def begin_nodes(context: str | None) -> Beginning | None:
-    """Ask for the devices, page by page: a large fleet takes as long as loading."""
-    if (found := _connection(context)) is None:
+    """Prefetch all pages of devices; in a large fleet that takes as long as imports."""
+    if (cached := _connection(context)) is None:
         return None
-    kept, connection = found
-    headers = {"Authorization": f"Bearer {kept.token}"}
+    saved, connection = cached
+    headers = {"Authorization": f"Bearer {saved.token}"}
     ahead = Ahead(connection, (paths.NODES,), headers, _next_page)
-    return Beginning(session=kept, ahead=ahead)
+    return Beginning(session=saved, ahead=ahead)
 
 
 class _Page(Struct, frozen=True):
@@ -59,7 +59,7 @@ def _next_page(reply: web.Reply) -> str:
     try:
         name = msgspec.json.decode(reply.body, type=_Page).next
     except (msgspec.MsgspecError, UnicodeError, RecursionError):
-        return ""  # whoever reads the answer says so
+        return ""  # the reader of the response reports the error
     return paths.nodes_after(name) if name else ""
 
 
@@ -67,16 +67,16 @@ def _connection(context: str | None) -> tuple[Session, web.Connection] | None:
     try:
         name, _ = contexts.get(context)
         path = contexts.context_folder(name) / session.FILE
-        kept = session.read(path, time.time())
-        if kept is None or not kept.ca:
+        saved = session.read(path, time.time())
+        if saved is None or not saved.ca:
             return None
-        judged_by = tls.client_context(kept.ca.encode())
-        at = web.address(kept.hub)
+        tls_context = tls.client_context(saved.ca.encode())
+        address = web.address(saved.hub)
     except EdgeError:
         return None
 
-    def judge(certificate: object) -> None:
+    def check_certificate(certificate: object) -> None:
         assert isinstance(certificate, dict)  # noqa: S101 - what ssl returns
-        tls.check_validity(certificate, time.time(), kept.floor)
+        tls.check_validity(certificate, time.time(), saved.floor)
 
-    return kept, web.Connection(at, judged_by, judge)
+    return saved, web.Connection(address, tls_context, check_certificate)

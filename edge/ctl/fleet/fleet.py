@@ -1,8 +1,8 @@
-"""The fleet as this machine sees it: one context, its memory, its hub, its keys.
+"""An open fleet: one context with its trust store, hub client and keys.
 
-Everything a command needs, each part opened when first used: reading costs no key,
-listing contexts costs no connection. Documents of the hub pass the same gate as on a
-device; what does not is left out and said (`problems`).
+Each part is opened on first use, so reading needs no key and listing contexts needs no
+connection. Documents from the hub are verified as on a device; rejected ones are
+skipped and reported (`problems`).
 """
 
 import time
@@ -45,23 +45,23 @@ from edge.trust import Ledger, Refused
 ROOT_KEY = "root.key"
 OPERATOR_KEY = "operator.key"
 PORT = 8443  # the hub's own default
-# What follows from another document comes after it.
+# In dependency order: a document comes after those that it relies on.
 DEVICES = ("voucher/", "revocation", "member/", "node/")
 SILENT = frozenset({("member", "revoked"), ("node", "unknown-device")})
-"""Refusals that are no news: a revoked device's documents stay on the hub."""
+"""Rejections that are not reported: a revoked device's documents stay on the hub."""
 PROBLEMS_SHOWN = 5
 UNLOCKED = ", or run `edgectl key unlock` at a terminal first"
 
 
 class Fleet(Struct, kw_only=True):
-    """One context, opened."""
+    """An open context, through which commands read, sign and submit documents."""
 
     name: str
     context: Context
     folder: Path
     memory: Memory
     problems: list[str] = field(default_factory=list)
-    """What the hub showed and was refused, as sentences."""
+    """Warnings about documents from the hub that were rejected or are missing."""
     boxes: dict[str, Secret] = field(default_factory=dict)
     """Secret's name → the copy sealed to this machine's operator."""
     _hub: Hub | None = None
@@ -71,14 +71,14 @@ class Fleet(Struct, kw_only=True):
     _root: SigningKey | None = None
     _public: str = ""
     _spare: list[Hub] = field(default_factory=list)
-    """Connections that are being opened, for `another_hub`."""
+    """Connections opened in advance, for `new_hub_client`."""
 
     def __enter__(self) -> Self:
         """Return itself; nothing is opened yet."""
         return self
 
     def __exit__(self, *_: object) -> None:
-        """Close the connection to the hub; what was seen is remembered."""
+        """Close the connection to the hub and save the trust store."""
         if self._connection is not None:
             self._connection.close()
         if not self.memory.is_saved:
@@ -87,7 +87,7 @@ class Fleet(Struct, kw_only=True):
 
     @property
     def ledger(self) -> Ledger:
-        """Return what is believed so far."""
+        """Return the trust ledger: all that has been verified so far."""
         return self.memory.ledger
 
     @property
@@ -102,41 +102,41 @@ class Fleet(Struct, kw_only=True):
     def hub(self) -> Hub:
         """Return the hub; raise `ConfigError` when none was adopted."""
         if self._hub is None:
-            self._connection = self._connected()
-            self._hub = Hub(self._connection, self._asker())
+            self._connection = self._new_connection()
+            self._hub = Hub(self._connection, self._credentials())
         return self._hub
 
     def another_hub(self) -> Hub:
-        """Return the hub by a connection of its own, for a thread that asks alone."""
+        """Return a hub client with its own connection, for use in another thread."""
         with suppress(IndexError):
             return self._spare.pop()
-        return Hub(self._connected(), self._asker())
+        return Hub(self._new_connection(), self._credentials())
 
     def ask_ahead(
         self, *paths: str, calls: int = 0, begun: Beginning | None = None
     ) -> None:
-        """Have the hub asked for what is needed soon, while this program still loads.
+        """Start the hub requests that are needed soon, while imports continue.
 
-        What was ``begun`` goes on if it is with the same hub. Each of ``calls`` to
-        devices will find its two connections open.
+        Requests in ``begun`` are reused if they went to the same hub. Two connections
+        are opened for each of ``calls`` remote calls.
         """
-        with suppress(ConfigError):  # raised again by whoever needs the hub
-            if begun and self._is_ours(begun.session) and self._connection:
+        with suppress(ConfigError):  # raised again when the hub is used
+            if begun and self._matches_hub(begun.session) and self._connection:
                 self._connection.go_on_from(begun.ahead)
             else:
                 self.hub.ask_ahead(*paths)
             for _ in range(2 * calls):
-                hub = Hub(self._connected(), self._asker())
+                hub = Hub(self._new_connection(), self._credentials())
                 hub.ask_ahead()
                 self._spare.append(hub)
 
-    def _is_ours(self, kept: Session) -> bool:
-        """Return whether a session is with this fleet's hub, as root names it now."""
-        return (kept.hub, kept.ca) == (self.hub.address, self.trust.ca)
+    def _matches_hub(self, cached: Session) -> bool:
+        """Return whether a session is with the hub and CA that root now names."""
+        return (cached.hub, cached.ca) == (self.hub.address, self.trust.ca)
 
     @property
     def certificate(self) -> Mapping[str, object]:
-        """Return the hub's certificate, empty before it was asked anything."""
+        """Return the hub's certificate; empty before the first request."""
         return self._connection.certificate if self._connection else {}
 
     @property
@@ -151,7 +151,7 @@ class Fleet(Struct, kw_only=True):
 
     @property
     def signs_unasked(self) -> bool:
-        """Return whether `operator` is there without a passphrase from anybody."""
+        """Return whether `operator` is available without a passphrase prompt."""
         try:
             key = keys.read(self.folder / OPERATOR_KEY)
         except EdgeError:
@@ -160,31 +160,31 @@ class Fleet(Struct, kw_only=True):
 
     @property
     def me(self) -> Operator:
-        """Return what root says of this machine's operator; raise if it is nothing."""
+        """Return this machine's operator from the trust document; raise if absent."""
         public = self.public
-        for each in self.trust.operators:
-            if each.key == public:
-                return each
-        problem = f"cannot sign: root of fleet {self.context.fleet!r} has no operator"
+        for operator in self.trust.operators:
+            if operator.key == public:
+                return operator
+        problem = f"cannot sign: fleet {self.context.fleet!r} has no operator"
         raise Ended(Exit.NOT_ALLOWED, f"{problem} with key {public}")
 
     def next_word(self, device: Device) -> Node:
-        """Return the next word on a device, which says what the last one did."""
+        """Return a device's next node document, with unchanged content."""
         version = self.memory.next_version(f"node/{device.id}")
         return approval.word(device, version, self.me.scope.name, self.now())
 
     def scope_of(self, name: str) -> str:
-        """Return whose deployment name it is: the owner's, or mine if nobody had it."""
+        """Return the scope for a deployment: this operator's, or else its owner's."""
         head = self.ledger.head(f"deployment/{name}")
         return self.me.scope.name or (head.scope if head else "")
 
     def own_deployments(self) -> tuple[Deployment, ...]:
-        """Return those that this machine's operator may sign, with their secrets."""
+        """Return the deployments that this operator may sign, with their secrets."""
         scope, known = self.me.scope.name, self.ledger.deployments.values()
         return tuple(each for each in known if scope in {"", each.scope})
 
     def end_of(self, name: str) -> Tombstone:
-        """Return the document that ends a deployment."""
+        """Return the document that deletes a deployment."""
         stream = f"deployment/{name}"
         head = self.ledger.head(stream)
         return Tombstone(
@@ -213,23 +213,23 @@ class Fleet(Struct, kw_only=True):
         return time.time()
 
     def sync_trust(self) -> None:
-        """Learn what root said since; raise `TrustError` if the hub shows a forgery."""
+        """Fetch newer trust documents; raise `TrustError` if one is forged."""
         self.learn(self.hub.trust_since(self.trust.version))
 
     def learn(self, newer: tuple[bytes, ...]) -> None:
-        """Believe newer trust documents; raise `TrustError` for the first forgery."""
+        """Verify and record trust documents; raise `TrustError` for a forgery."""
         for data in newer:
             before = self._signed_url
             verdict = self.memory.take(data, self.now())
             last_seen.demand(verdict, "the hub's trust document")
-            self._follow(before, self._signed_url)
+            self._follow_hub_move(before, self._signed_url)
         if newer:
             self.memory.save()
 
-    def _follow(self, old: str, new: str) -> None:
-        """Ask where root moved the hub to, unless we had a way of our own to it."""
-        if new not in {"", old} and old and self.context.hub == _spelled(old):
-            self.context = structs.replace(self.context, hub=_spelled(new))
+    def _follow_hub_move(self, old: str, new: str) -> None:
+        """Switch to the hub's new signed URL, unless the context has a custom one."""
+        if new not in {"", old} and old and self.context.hub == _normalise_url(old):
+            self.context = structs.replace(self.context, hub=_normalise_url(new))
             contexts.change(self.name, self.context)
 
     @property
@@ -237,31 +237,31 @@ class Fleet(Struct, kw_only=True):
         return next((hub.url for hub in self.trust.hubs), "")
 
     def fetch(self, *prefixes: str) -> None:
-        """Learn the newest documents of streams with these prefixes, in this order."""
+        """Fetch and verify the newest documents under these prefixes, in order."""
         for prefix in prefixes:
             for data in self.hub.documents(prefix):
-                self._take(data)
+                self._verify(data)
             for stream in self.memory.hidden(prefix):
-                problem = f"the hub no longer shows {stream}, which this machine saw"
-                self.problems.append(f"{problem}: restored from a backup, or hiding")
+                problem = f"the hub no longer has {stream}, which this machine saw"
+                self.problems.append(f"{problem}: restored from a backup, or hiding it")
 
     def sign(self, document: Document) -> bytes:
         """Return the envelope of a document, signed by the operator."""
         return documents.sign(document, self.operator.signer)
 
-    def submit(self, *made: Document) -> tuple[Result, ...]:
-        """Sign as the operator and hand in; raise for whatever would not count."""
-        return self.hand_in(made, [self.sign(each) for each in made])
+    def submit(self, *drafts: Document) -> tuple[Result, ...]:
+        """Sign documents as the operator and submit them; raise if one is invalid."""
+        return self.hand_in(drafts, [self.sign(each) for each in drafts])
 
     def hand_in(
-        self, made: Iterable[Document], sealed: Iterable[bytes]
+        self, drafts: Iterable[Document], sealed: Iterable[bytes]
     ) -> tuple[Result, ...]:
-        """Hand in what is signed already, and remember it once the hub took it."""
-        made, sealed, now = tuple(made), tuple(sealed), self.now()
-        refuse_unknown(made, self.hub)
-        for document, data in zip(made, sealed, strict=True):
-            _refuse_early(data, self.ledger, now, document)
-        self.memory.reserve(*made)
+        """Submit signed documents, and record them once the hub accepts them."""
+        drafts, sealed, now = tuple(drafts), tuple(sealed), self.now()
+        refuse_unknown(drafts, self.hub)
+        for document, data in zip(drafts, sealed, strict=True):
+            _check_before_submit(data, self.ledger, now, document)
+        self.memory.reserve(*drafts)
         results = self.hub.post(sealed)
         for data in sealed:
             self.memory.take(data, now)
@@ -269,27 +269,27 @@ class Fleet(Struct, kw_only=True):
         return results
 
     def warn(self) -> None:
-        """Say what the hub showed and was refused, once, to people."""
+        """Print the collected `problems` and clear them."""
         for problem in self.problems[:PROBLEMS_SHOWN]:
-            terminal.tell(f"edgectl: {problem}")
+            terminal.tell(f"warning: {problem}")
         if (more := len(self.problems) - PROBLEMS_SHOWN) > 0:
-            terminal.tell(f"edgectl: and {more} more such")
+            terminal.tell(f"warning: and {more} more like these")
         self.problems.clear()
 
     def keep(self, data: bytes) -> None:
-        """Remember a document that no hub can be told of yet."""
+        """Record a signed document in the trust store without submitting it."""
         verdict = self.memory.take(data, self.now())
-        last_seen.demand(verdict, "what was just signed")
+        last_seen.demand(verdict, "the document that was just signed")
         self.memory.save()
 
-    def _take(self, data: bytes) -> None:
+    def _verify(self, data: bytes) -> None:
         verdict = self.memory.take(data, self.now())
         if isinstance(verdict, Refused):
             self.memory.saw(data)
             if (verdict.kind, verdict.reason) not in SILENT:
                 what = verdict.kind or "a document"
-                said = f"refused {what} from the hub: {verdict.problem}"
-                self.problems += [] if said in self.problems else [said]
+                message = f"rejected {what} from the hub: {verdict.problem}"
+                self.problems += [] if message in self.problems else [message]
             return
         document = verdict.document
         if isinstance(document, Secret) and document.recipient == self._recipient:
@@ -306,21 +306,21 @@ class Fleet(Struct, kw_only=True):
     def _recipient(self) -> str:
         return f"operator:{self.public}"
 
-    def _connected(self) -> web.Connection:
+    def _new_connection(self) -> web.Connection:
         url = self.context.hub or self._signed_url
         if not url or not self.trust.ca:
             problem = f"cannot reach a hub: fleet {self.context.fleet!r} has none yet"
             raise ConfigError(f"{problem}; run `edgectl hub adopt`")
         if self._tls is None:
             self._tls = tls.client_context(self.trust.ca.encode())
-        at = web.address(url, port=PORT)
-        return web.Connection(at, self._tls, self._judge_server)
+        address = web.address(url, port=PORT)
+        return web.Connection(address, self._tls, self._check_certificate)
 
-    def _judge_server(self, certificate: object) -> None:
+    def _check_certificate(self, certificate: object) -> None:
         assert isinstance(certificate, dict)  # noqa: S101 - what ssl returns
         tls.check_validity(certificate, self.now(), self.ledger.floor)
 
-    def _asker(self) -> api.Asker:
+    def _credentials(self) -> api.Asker:
         return api.Asker(
             fleet=self.context.fleet,
             hubs=frozenset(hub.key for hub in self.trust.hubs),
@@ -330,41 +330,43 @@ class Fleet(Struct, kw_only=True):
             ca=self.trust.ca,
             floor=self.ledger.floor,
             trust=self.trust.version,
-            read=lambda stage: last_lines.opened(stage, self._unlocked),
+            read=lambda stage: last_lines.opened(stage, self._key_if_unlocked),
         )
 
-    def _unlocked(self) -> OperatorKey | None:
-        """Return the operator's key, None where a passphrase would be asked for."""
+    def _key_if_unlocked(self) -> OperatorKey | None:
+        """Return the operator's key, or None if that would need a passphrase."""
         key = keys.read(self.folder / OPERATOR_KEY)
-        is_here = self._operator is not None or not key.is_locked
-        return self.operator if is_here else agent.find(key.public)
+        is_available = self._operator is not None or not key.is_locked
+        return self.operator if is_available else agent.find(key.public)
 
 
 def open_fleet(name: str | None = None) -> Fleet:
     """Return the fleet of a context, or of the current one."""
-    found, context = contexts.get(name)
-    folder = contexts.context_folder(found)
-    remembered = last_seen.load(folder, context.fleet, context.anchor)
-    return Fleet(name=found, context=context, folder=folder, memory=remembered)
+    context_name, context = contexts.get(name)
+    folder = contexts.context_folder(context_name)
+    store = last_seen.load(folder, context.fleet, context.anchor)
+    return Fleet(name=context_name, context=context, folder=folder, memory=store)
 
 
-def refuse_unknown(made: Iterable[Document], hub: Hub) -> None:
-    """Refuse what the hub is too old for, before a number is used up."""
-    needs = (schemas.needed(document) for document in made)
+def refuse_unknown(drafts: Iterable[Document], hub: Hub) -> None:
+    """Reject documents that the hub is too old for, before a version is used up."""
+    needs = (schemas.needed(document) for document in drafts)
     number, name = max(needs, default=(schemas.FIRST, ""))
     if number > schemas.FIRST and number > hub.word().schema:
         problem = f"cannot use `{name}`: this fleet's hub is too old for it"
         raise ConfigError(f"{problem}; upgrade edge-hub first")
 
 
-def _spelled(url: str) -> str:
+def _normalise_url(url: str) -> str:
     return str(web.address(url, port=PORT))
 
 
-def _refuse_early(data: bytes, ledger: Ledger, now: float, document: Document) -> None:
-    """Refuse here what everyone would refuse, before a number is used up."""
+def _check_before_submit(
+    data: bytes, ledger: Ledger, now: float, document: Document
+) -> None:
+    """Reject locally what hub and devices would reject, before a version is used up."""
     if ledger.is_hidden(document.stream):
-        problem = f"cannot sign {document.stream}: the hub does not show its newest"
+        problem = f"cannot sign {document.stream}: the hub lacks its newest version"
         raise TrustError("rolled-back", f"{problem}; run `edgectl doctor`")
     verdict = trust.judge(data, ledger, now)
     if isinstance(verdict, Refused):

@@ -1,8 +1,8 @@
-"""Begin a fleet on this machine: root key, operator key, first trust document.
+"""Creates a fleet on this machine: root key, operator key, first trust document.
 
-Everything is made in a folder beside its place and moved there at once, so a second
-`fleet init`, a full disk or a power cut leaves an existing fleet as it was and never
-half of a new one.
+Everything is written to a temporary folder and then renamed into place. A second `fleet
+init`, a full disk or a power cut therefore never damages an existing fleet or leaves a
+partial one.
 """
 
 import shutil
@@ -22,7 +22,7 @@ from edge.trust.ledger import fingerprint
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Founding:
-    """What a new fleet is made of; ``passphrase`` None leaves the keys plain."""
+    """The settings of a new fleet; without ``passphrase`` the keys are unencrypted."""
 
     fleet: str
     context: str
@@ -32,57 +32,60 @@ class Founding:
     insecure_registries: tuple[str, ...] = ()
 
 
-def create(founding: Founding, now: float, at: Path | None = None) -> Context:
+def create(settings: Founding, now: float, home: Path | None = None) -> Context:
     """Make the fleet and its context, and make that current; return the context."""
-    if not names.is_name(founding.fleet):
-        problem = f"cannot name a fleet {founding.fleet!r}: use {names.NAME_RULE}"
+    if not names.is_name(settings.fleet):
+        problem = f"cannot name a fleet {settings.fleet!r}: use {names.NAME_RULE}"
         raise ConfigError(problem)
-    check_free(founding.context, at)
-    base = at or contexts.folder()
+    check_free(settings.context, home)
+    base = home or contexts.folder()
     try:
         base.mkdir(mode=files.PRIVATE_FOLDER, parents=True, exist_ok=True)
-        workshop = Path(tempfile.mkdtemp(prefix=".new-", dir=base))
+        staging = Path(tempfile.mkdtemp(prefix=".new-", dir=base))
     except OSError as error:
         raise StoreError(f"cannot write in {base}: {error.strerror}") from error
     try:
-        context = _fill(workshop, founding, now)
-        contexts.place(founding.context, context, workshop, at)
+        context = _write_files(staging, settings, now)
+        contexts.place(settings.context, context, staging, home)
     finally:
-        shutil.rmtree(workshop, ignore_errors=True)
-    contexts.use(founding.context, at)
+        shutil.rmtree(staging, ignore_errors=True)
+    contexts.use(settings.context, home)
     return context
 
 
-def check_free(name: str, at: Path | None = None) -> None:
-    """Refuse a name that is taken, before anyone types a passphrase."""
+def check_free(name: str, home: Path | None = None) -> None:
+    """Reject a context name that is taken, before prompting for a passphrase."""
     contexts.check_name(name)
-    if name in contexts.load(at).contexts or contexts.context_folder(name, at).exists():
-        problem = f"cannot begin fleet context {name!r}: there is one already in"
+    if (
+        name in contexts.load(home).contexts
+        or contexts.context_folder(name, home).exists()
+    ):
+        problem = f"cannot create context {name!r}: it already exists in"
         advice = "choose another with --context, or `edgectl context remove` it"
-        raise ConfigError(f"{problem} {contexts.context_folder(name, at)}; {advice}")
+        raise ConfigError(f"{problem} {contexts.context_folder(name, home)}; {advice}")
 
 
-def _fill(folder: Path, founding: Founding, now: float) -> Context:
-    """Write keys and memory into a folder nobody looks at yet."""
-    root_key = keys.make("root", founding.fleet, founding.passphrase)
-    operator_key = keys.make("operator", founding.operator, founding.passphrase)
+def _write_files(folder: Path, settings: Founding, now: float) -> Context:
+    """Write the keys and the trust store into the staging folder."""
+    root_key = keys.make("root", settings.fleet, settings.passphrase)
+    operator_key = keys.make("operator", settings.operator, settings.passphrase)
     keys.write(folder / ROOT_KEY, root_key)
     keys.write(folder / OPERATOR_KEY, operator_key)
     operator = Operator(
-        name=founding.operator,
+        name=settings.operator,
         key=operator_key.public,
         seal=operator_key.seal,
-        expires_at=founding.expires_at,
+        expires_at=settings.expires_at,
     )
-    document = trust_chain.first(founding.fleet, root_key.public, operator, now)
+    document = trust_chain.first(settings.fleet, root_key.public, operator, now)
     anchor = fingerprint(document.root)
-    signer = sealing.SigningKey(keys.seeds(root_key, founding.passphrase))
-    remembered = last_seen.load(folder, founding.fleet, anchor)
-    verdict = remembered.take(documents.sign(document, signer), now)
-    assert isinstance(verdict, trust.Accepted)  # noqa: S101 - we made it for this
-    remembered.save()
+    signer = sealing.SigningKey(keys.seeds(root_key, settings.passphrase))
+    store = last_seen.load(folder, settings.fleet, anchor)
+    verdict = store.take(documents.sign(document, signer), now)
+    assert isinstance(verdict, trust.Accepted)  # noqa: S101 - just signed
+    store.save()
     return Context(
-        fleet=founding.fleet,
+        fleet=settings.fleet,
         anchor=anchor,
-        insecure_registries=founding.insecure_registries,
+        insecure_registries=settings.insecure_registries,
     )

@@ -1,9 +1,9 @@
-"""One line for a device's shell: fetch edge-node's package, check it, install, join.
+"""The one-line join command: download edge-node, verify it, install it and join.
 
-The hub hands the package out, and cannot hand out another one: the line has its digest,
-which this machine knows from its own release. So nothing depends on the certificate of
-the hub, which a new device could not check. apt's own helper fetches and checks: it is
-on every Debian, and curl is not.
+The hub serves the package but cannot substitute another: the command contains its
+digest, which this machine knows from its own release. So nothing depends on the hub's
+certificate, which a new device could not verify. apt's helper downloads and verifies
+the package, because every Debian has it, unlike curl.
 """
 
 import base64
@@ -15,7 +15,7 @@ from collections.abc import Mapping
 from edge.install.steps import HOME
 
 ENTRY = re.compile(r"([0-9a-f]{64})  (tutti-node_[\w.+~-]+_([a-z0-9]+)\.deb)")
-"""A line of SHA256SUMS: digest, file, and Debian's name of the machine it is for."""
+"""A line of SHA256SUMS: digest, file name and Debian architecture."""
 HELPER = "/usr/lib/apt/apt-helper"
 UNCHECKED = (
     "https::Verify-Peer=false",
@@ -25,30 +25,30 @@ UNCHECKED = (
 
 
 def packages(sums: str) -> Mapping[str, tuple[str, str]]:
-    """Return name and digest of the node's package for each machine, by SHA256SUMS."""
+    """Parse SHA256SUMS into architecture → the node package's file name and digest."""
     return {found[3]: (found[2], found[1]) for found in ENTRY.finditer(sums)}
 
 
 def render(join: str, hub: str, offered: Mapping[str, tuple[str, str]]) -> str:
-    """Return the line; whoever reads it can add devices, as with the join file.
+    """Return the join command, which is as secret as the join file in it.
 
-    The join file goes through a pipe: no other user of the device sees it in a list of
-    processes. Where no package is ``offered``, edge-node has to be there already.
+    The join file goes through a pipe, so other users cannot see it in the process list.
+    If no package is ``offered``, edge-node must be installed already.
     """
     packed = base64.b64encode(gzip.compress(join.encode(), mtime=0)).decode()
     steps = (
-        # Whatever ends it, neither package nor join file stays on the device.
+        # However the script exits, the package and the join file are removed.
         'd=$(mktemp -d); gone() { rm -rf "$d"; }; trap gone EXIT',
         'trap "exit 1" HUP INT TERM; cd "$d"',
         "base64 -d | gzip -d >join.toml",
-        *(_fetching(hub, offered) if offered else (f"PATH=$PATH:{HOME}/bin",)),
+        *(_install_steps(hub, offered) if offered else (f"PATH=$PATH:{HOME}/bin",)),
         "edge-node install --yes --join join.toml",
     )
     return f"echo {packed} | $(command -v sudo) sh -ec {shlex.quote('; '.join(steps))}"
 
 
-def _fetching(hub: str, offered: Mapping[str, tuple[str, str]]) -> tuple[str, ...]:
-    """Return the steps that bring edge-node's package."""
+def _install_steps(hub: str, offered: Mapping[str, tuple[str, str]]) -> tuple[str, ...]:
+    """Return the shell steps that download and install edge-node's package."""
     cases = " ".join(
         f"{machine}) f={name} s={digest};;"
         for machine, (name, digest) in sorted(offered.items())

@@ -1,4 +1,4 @@
-"""Opens what failing workloads wrote last, for the operator whose machine this is."""
+"""Decrypts the last log lines of failing replicas with the operator's key."""
 
 from collections.abc import Callable
 
@@ -10,13 +10,13 @@ from edge.ctl.hub.answers import Stage, Unit
 from edge.errors import EdgeError
 from edge.legible import printed
 
-LOCKED = "(its last lines are sealed; `edgectl key unlock` lets you read them)"
+LOCKED = "(its last log lines are encrypted; run `edgectl key unlock` to read them)"
 Unlocked = Callable[[], OperatorKey | None]
-"""Returns the operator's key, None where a passphrase would have to be asked for."""
+"""Returns the operator's key, or None if that would need a passphrase."""
 
 
 def opened(stage: Stage, unlocked: Unlocked) -> Stage:
-    """Return the stage with the last lines this operator may read, or why not."""
+    """Add each replica's last log lines to a rollout, or why they are unreadable."""
     if not any(each.log for each in stage.units):
         return stage
     key = unlocked()

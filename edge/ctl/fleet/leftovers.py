@@ -1,11 +1,12 @@
-"""What runs on although it could not be signed today.
+"""Finds what is still in force although it could not be signed today.
 
-A removed operator's key may have been stolen. Its tokens let nobody in any more and its
-approvals no longer count for secrets, but devices that joined by it are members, and
-what it deployed runs until somebody ends it.
+A removed operator's key may have been stolen. Its tokens admit no more devices and its
+approvals no longer count for secrets. But devices that joined with its tokens stay
+members, and its deployments run until they are deleted.
 
-What was believed once is not judged anew when the rules change: it runs, and its next
-version is refused. That is better known before somebody needs the next version.
+An accepted document is not verified again when the rules change: it keeps running, and
+its next revision is rejected. Operators should learn that before they need the next
+revision.
 """
 
 from collections.abc import Iterable
@@ -20,34 +21,34 @@ from edge.trust import Ledger
 
 
 class Leftovers(msgspec.Struct, frozen=True, kw_only=True):
-    """What one key signed, as far as it is in force."""
+    """The tokens, approvals and deployments of one key that are still in force."""
 
     tokens: dict[str, tuple[str, ...]]
-    """Token's id → the devices that joined by it."""
+    """Token id → the devices that joined with it."""
     approvals: tuple[str, ...]
-    """Devices that nobody else approved."""
+    """Devices that no other operator approved."""
     deployments: tuple[str, ...]
 
     def lines(self) -> tuple[str, ...]:
-        """Return a line for each thing, with the command that ends it."""
+        """Return a line for each item, with the command that removes it."""
         tokens = (
-            f"token {one}, by which {', '.join(names) or 'no device'} joined: "
+            f"token {one}, used by {', '.join(names) or 'no device'}: "
             f"edgectl token revoke {one}"
             for one, names in self.tokens.items()
         )
         approvals = (
-            f"the approval of {name}: the next secret for it asks you"
+            f"the approval of {name}: you are asked again for its next secret"
             for name in self.approvals
         )
         deployments = (
-            f"the newest version of {name}: deploy it anew, or edgectl delete {name}"
+            f"the newest revision of {name}: redeploy it, or edgectl delete {name}"
             for name in self.deployments
         )
         return (*tokens, *approvals, *deployments)
 
 
 def of(ledger: Ledger, key: str) -> Leftovers:
-    """Return what a key signed that is in force."""
+    """Return the documents signed by ``key`` that are still in force."""
     revoked = ledger.revocation.vouchers if ledger.revocation else ()
     tokens = (
         each.id
@@ -73,7 +74,7 @@ def of(ledger: Ledger, key: str) -> Leftovers:
 
 
 def certificate_names(rows: Iterable[CertificateRow], operator: str) -> list[str]:
-    """Return the valid MQTT certificates that end with an unscoped operator.
+    """Return the valid MQTT certificates that removing an unscoped operator revokes.
 
     That includes those whose operator an earlier release did not record.
     """
@@ -82,7 +83,7 @@ def certificate_names(rows: Iterable[CertificateRow], operator: str) -> list[str
 
 
 def _joined(ledger: Ledger, token: str) -> tuple[str, ...]:
-    """Return the names of the devices that joined by a token and are trusted still."""
+    """Return the names of the unrevoked devices that joined with a token."""
     devices = ledger.uses.get(token, ())
     return tuple(
         sorted(
@@ -93,25 +94,25 @@ def _joined(ledger: Ledger, token: str) -> tuple[str, ...]:
     )
 
 
-def overreaching(shown: Iterable[bytes], ledger: Ledger) -> dict[str, str]:
-    """Return deployment → what it asks of devices that its signers may not give.
+def overreaching(envelopes: Iterable[bytes], ledger: Ledger) -> dict[str, str]:
+    """Return deployment → the host access that it needs and its signers cannot grant.
 
-    ``shown`` are envelopes of the hub's; only what the ledger believes is looked at.
+    ``envelopes`` come from the hub; only those that the ledger trusts are checked.
     """
-    found: dict[str, str] = {}
-    for data in shown:
+    problems: dict[str, str] = {}
+    for data in envelopes:
         try:
             sealed = envelope.decode(data)
             document = documents.parse(sealed.payload_type, sealed.body)
         except WireError:
-            continue  # `edgectl` says so where it reads them
+            continue  # reported where the documents are fetched
         head = ledger.head(document.stream)
-        is_believed = head is not None and head.digest == sealed.digest
-        if not isinstance(document, Deployment) or not is_believed:
+        is_trusted = head is not None and head.digest == sealed.digest
+        if not isinstance(document, Deployment) or not is_trusted:
             continue
         signed = envelope.signers(sealed) & ledger.operators.keys()
         scopes = [ledger.operators[key].scope for key in signed]
         refused = trust.overreach(document, scopes)
         if refused is not None:
-            found[document.name] = refused.problem
-    return found
+            problems[document.name] = refused.problem
+    return problems

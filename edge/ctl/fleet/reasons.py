@@ -1,4 +1,4 @@
-"""Why something runs where it does, or nowhere: the decisions behind it, in order."""
+"""Builds the output of `edgectl why`: the decisions behind a placement, in order."""
 
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 
@@ -15,17 +15,17 @@ from edge.placement import Ask, Load, NodeView, reason
 
 STEPS_MAX = 20
 FIRST_STEPS = 3
-"""Of a long story, the order behind it is told in any case."""
+"""Steps always kept from the start of a long history: they show the deploy."""
 BEGINNINGS = frozenset({"placed", "takeover"})
-"""Kinds that give a replica its device."""
+"""Event kinds that assign a replica to a device."""
 OF_DEVICES = frozenset(
     {"silent", "heard", "dead", "alive", "leaving", "takeover", "placed", "started"}
 )
-"""Kinds that say what became of a device."""
+"""Event kinds that describe a device's state."""
 
 
 class Step(Struct, frozen=True, kw_only=True):
-    """One decision: when, by whom, and what it was."""
+    """One decision in a history: its time, its author and its description."""
 
     at: float
     by: str
@@ -34,54 +34,54 @@ class Step(Struct, frozen=True, kw_only=True):
 
 
 class Reason(Struct, frozen=True, kw_only=True):
-    """How a replica or a device stands, and how it came to that."""
+    """The current state of a replica or device, and the decisions that led to it."""
 
     subject: str
     now: str
     waits_for: str = ""
-    """What it waits for, or why nothing runs there; "" where all is well."""
+    """What it waits for, or why nothing runs there; "" if it is healthy."""
     elsewhere: tuple[str, ...] = ()
     """Other devices that had the replica or are getting it, each with its state."""
     steps: tuple[Step, ...] = ()
 
 
-def is_meant(row: ReplicaRow, word: str) -> bool:
-    """Return whether a replica is what somebody calls ``word``."""
+def is_meant(row: ReplicaRow, name: str) -> bool:
+    """Return whether ``name`` refers to a replica, its workload or its deployment."""
     workload = f"{row.deployment}/{row.workload}"
-    return word in {row.deployment, row.workload, workload, row.slot, row.replica}
+    return name in {row.deployment, row.workload, workload, row.slot, row.replica}
 
 
 def of_replicas(
     rows: Iterable[ReplicaRow], events: Collection[Event]
 ) -> Iterator[Reason]:
-    """Yield why each replica is where it is, once, however many devices tell of it.
+    """Yield one explanation for each replica, however many devices report it.
 
     ``events`` are those of its deployment.
     """
     copies: dict[str, list[ReplicaRow]] = {}
     for row in rows:
         copies.setdefault(row.slot, []).append(row)
-    for found in copies.values():
-        serving, *others = sorted(found, key=_worth, reverse=True)
-        yield _of_replica(serving, others, events)
+    for group in copies.values():
+        serving, *others = sorted(group, key=_rank, reverse=True)
+        yield _explain_replica(serving, others, events)
 
 
-def _worth(row: ReplicaRow) -> tuple[bool, bool, int]:
-    """Return what makes one copy of a replica count before another."""
+def _rank(row: ReplicaRow) -> tuple[bool, bool, int]:
+    """Return the sort key that picks the serving copy of a replica."""
     return row.state != "unknown", row.healthy, row.term
 
 
-def _of_replica(
+def _explain_replica(
     row: ReplicaRow, others: Iterable[ReplicaRow], events: Iterable[Event]
 ) -> Reason:
     where = f"on {row.node}" if row.node else "nowhere"
-    is_well = row.healthy and row.state in WELL
+    is_healthy = row.healthy and row.state in WELL
     return Reason(
         subject=row.slot,
-        now=f"{_state(row)} {where}, version {row.revision}",
-        waits_for="" if is_well else row.reason,
-        elsewhere=tuple(_copy(row, other) for other in others),
-        steps=_steps(_chain(row, merged(events))),
+        now=f"{_state(row)} {where}, revision {row.revision}",
+        waits_for="" if is_healthy else row.reason,
+        elsewhere=tuple(_describe_copy(row, other) for other in others),
+        steps=_steps(_history(row, merged(events))),
     )
 
 
@@ -89,11 +89,11 @@ def _state(row: ReplicaRow) -> str:
     return "healthy" if row.healthy and row.state == "running" else row.state
 
 
-def _copy(serving: ReplicaRow, other: ReplicaRow) -> str:
-    """Return what became of another copy: its device was lost, or it comes or goes."""
+def _describe_copy(serving: ReplicaRow, other: ReplicaRow) -> str:
+    """Describe another copy: its device was lost, or it is starting or stopping."""
     if other.state == "unknown" and other.term < serving.term:
         return f"no longer on {other.node}: {other.reason}"
-    return f"also on {other.node}: {_state(other)}, version {other.revision}"
+    return f"also on {other.node}: {_state(other)}, revision {other.revision}"
 
 
 def of_device(
@@ -102,17 +102,17 @@ def of_device(
     refusals: Mapping[str, str],
     events: Iterable[Event],
 ) -> Reason:
-    """Return why a device runs what it runs; ``refusals``: workload → why not here."""
-    here = [each.slot for each in replicas if each.node == row.name]
-    runs = f"has {few(here, 10)}" if here else "has nothing to run"
+    """Explain what a device runs; ``refusals`` says why other workloads do not."""
+    slots = [each.slot for each in replicas if each.node == row.name]
+    runs = f"runs {few(slots, 10)}" if slots else "has nothing to run"
     state = f"{row.state} ({row.reason})" if row.reason else row.state
     why = [f"{what}: {text}" for what, text in sorted(refusals.items())]
-    found = [each for each in merged(events) if each.kind in OF_DEVICES]
+    relevant = [each for each in merged(events) if each.kind in OF_DEVICES]
     return Reason(
         subject=row.name,
         now=f"{state}, {runs}",
-        waits_for="" if here else few(why, 10, "; ") or "nothing is deployed",
-        steps=_steps(found),
+        waits_for="" if slots else few(why, 10, "; ") or "nothing is deployed",
+        steps=_steps(relevant),
     )
 
 
@@ -121,64 +121,64 @@ def refusals(
 ) -> dict[str, str]:
     """Return why each workload that is not on a device is not there."""
     load, signed = Load(), tuple(deployments)
-    shapes = {(d.name, w.name): w for d in signed for w in d.workloads}
+    workloads = {(d.name, w.name): w for d in signed for w in d.workloads}
     needs = {each.name: schemas.needed(each) for each in signed}
     for row in replicas:
-        shape = shapes.get((row.deployment, row.workload))
-        if row.node == view.name and shape is not None:
-            load.add(Slot(row.slot), shape)
-    found: dict[str, str] = {}
-    for (deployment, name), workload in shapes.items():
+        spec = workloads.get((row.deployment, row.workload))
+        if row.node == view.name and spec is not None:
+            load.add(Slot(row.slot), spec)
+    rejections: dict[str, str] = {}
+    for (deployment, name), workload in workloads.items():
         rows = [e for e in replicas if (e.deployment, e.workload) == (deployment, name)]
         if any(row.node == view.name for row in rows):
             continue
         ask = Ask(deployment=deployment, workload=workload, needs=needs[deployment])
         why = reason(ask, view, load)
-        found[f"{deployment}/{name}"] = why or _elsewhere(rows)
-    return found
+        rejections[f"{deployment}/{name}"] = why or _elsewhere(rows)
+    return rejections
 
 
 def _elsewhere(rows: Sequence[ReplicaRow]) -> str:
     holders = sorted({row.node for row in rows if row.node})
     if not holders:
-        return "could run here, and has no place yet"
-    return f"could run here, and runs on {few(holders)}"
+        return "could run here, but is not scheduled yet"
+    return f"could run here, but runs on {few(holders)}"
 
 
-def _chain(row: ReplicaRow, events: Sequence[Event]) -> Iterator[Event]:
-    """Yield what led to a replica's place and state, oldest first.
+def _history(row: ReplicaRow, events: Sequence[Event]) -> Iterator[Event]:
+    """Yield the events that led to a replica's device and state, oldest first.
 
-    It begins where it got its device, with the order behind that and what caused it.
+    The history starts at its assignment, with the deploy and the causes behind it.
     """
-    own = [each for each in events if each.slot == row.slot and not _is_echo(each)]
+    own = [event for event in events if event.slot == row.slot and not _is_echo(event)]
     given = [(at, e.term) for at, e in enumerate(own) if e.kind in BEGINNINGS]
-    # The holder before counts as well: who had it, and why not any more.
+    # Include the previous holder, to show why it lost the replica.
     terms = sorted({term for _, term in given})[-2:]
     recent = own[min((at for at, term in given if term in terms), default=0) :]
-    wanted = {each.id for each in recent}
-    for each in recent:
-        wanted |= {cause.id for cause in _causes(each, events)}
+    ids = {event.id for event in recent}
+    for event in recent:
+        ids |= {cause.id for cause in _causes(event, events)}
     order = ("", "", row.deployment, max(row.revision, row.wanted))
-    wanted |= {
-        each.id
-        for each in events
-        if (each.slot, each.node, each.deployment, each.version) == order
+    ids |= {
+        event.id
+        for event in events
+        if (event.slot, event.node, event.deployment, event.version) == order
     }
-    yield from (each for each in events if each.id in wanted)
+    yield from (event for event in events if event.id in ids)
 
 
 def _is_echo(event: Event) -> bool:
-    """Return whether the hub says what the taker of a replica says itself."""
-    return event.kind == "takeover" and not _is_own(event)
+    """Return whether an event is the hub's duplicate of a device's takeover event."""
+    return event.kind == "takeover" and not _is_from_device(event)
 
 
-def _is_own(event: Event) -> bool:
-    """Return whether a device told it: then its name is before the subject."""
+def _is_from_device(event: Event) -> bool:
+    """Return whether a device reported the event; its subject then starts with it."""
     return event.subject.startswith(f"{event.node} ")
 
 
 def _causes(event: Event, events: Sequence[Event]) -> Iterator[Event]:
-    """Yield the newest event before one that it names as its cause."""
+    """Yield the latest earlier event that ``event`` names as its cause."""
     kind, _, subject = event.cause.partition(" ")
     earlier = [
         each
@@ -190,32 +190,35 @@ def _causes(event: Event, events: Sequence[Event]) -> Iterator[Event]:
 
 
 def witnesses(events: Iterable[Event]) -> list[str]:
-    """Return the devices that did something because of what they saw themselves.
+    """Return the devices that acted on their own observation of a neighbour.
 
-    What they saw is about a neighbour, so it is not among the events of a deployment.
+    Such an observation is about a device, so it is not among a deployment's events.
     """
     return sorted({e.node for e in events if e.cause.split(" ")[0] in OF_DEVICES})
 
 
 def _steps(events: Iterable[Event]) -> tuple[Step, ...]:
-    """Return events as steps; what was said again and again is said once."""
-    found: dict[tuple[str, str], Step] = {}
-    for each in events:
-        by, text = each.node if _is_own(each) else "hub", _said(each)
-        found.pop((by, text), None)
-        found[by, text] = Step(at=happened_at(each), by=by, text=text)
-    steps = tuple(found.values())
-    if len(steps) > STEPS_MAX:  # what was done matters less than why
-        steps = tuple(each for each in steps if not each.text.startswith("action"))
+    """Return events as steps, without repetitions."""
+    unique: dict[tuple[str, str], Step] = {}
+    for event in events:
+        by, text = (
+            event.node if _is_from_device(event) else "hub",
+            _describe_event(event),
+        )
+        unique.pop((by, text), None)
+        unique[by, text] = Step(at=happened_at(event), by=by, text=text)
+    steps = tuple(unique.values())
+    if len(steps) > STEPS_MAX:  # actions matter less than their causes
+        steps = tuple(event for event in steps if not event.text.startswith("action"))
     first = steps[:FIRST_STEPS]
     return (*first, *steps[len(first) :][-(STEPS_MAX - FIRST_STEPS) :])
 
 
-def _said(event: Event) -> str:
-    """Return kind, neighbour, sentence and operator of an event, each said once."""
+def _describe_event(event: Event) -> str:
+    """Format an event's kind, peer, text and operator, without repeating any."""
     whom = event.peer if event.peer not in event.text else ""
     what = f"{event.kind} {whom}".rstrip()
     if event.text.startswith(what):
         what = ""
-    said = ": ".join(part for part in (what, event.text) if part)
-    return f"{said}, signed by {event.operator}" if event.operator else said
+    text = ": ".join(part for part in (what, event.text) if part)
+    return f"{text}, signed by {event.operator}" if event.operator else text

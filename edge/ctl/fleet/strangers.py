@@ -1,8 +1,8 @@
-"""Whose documents a list of devices has to judge.
+"""Decides which devices' documents `edgectl get nodes` has to verify.
 
-Those of a small fleet are judged each time. Ten thousand take seconds, so there a
-device is passed over while the hub lists it as this machine judged it before. Nothing
-is signed or sealed on that ground: it decides only which warnings a list has.
+In a small fleet all are verified every time. Ten thousand take seconds, so there a
+device is skipped if the hub's row matches what this machine verified before. Nothing is
+signed or sealed on that basis: it only affects the warnings of the list.
 """
 
 from collections.abc import Collection, Sequence
@@ -11,24 +11,24 @@ from edge.api.nodes import NodeRow
 from edge.trust import Ledger
 
 FEW = 200
-"""Devices whose documents are judged in about a tenth of a second."""
+"""The number of devices whose documents are verified in about 0.1 s."""
 ALONE = 50
-"""Asking for one device's documents takes as long as judging those of so many."""
+"""Fetching one device's documents takes as long as verifying this many devices."""
 
 
 def doubted(rows: Sequence[NodeRow], ledger: Ledger) -> frozenset[str] | None:
-    """Return the ids of who is new, changed or missing; None to judge everybody."""
+    """Return the ids of new, changed or missing devices; None to verify all."""
     if len(rows) <= FEW:
         return None
-    found = set(ledger.names.values()) - {row.id for row in rows}
-    found.update(
+    ids = set(ledger.names.values()) - {row.id for row in rows}
+    ids.update(
         row.id for row in rows if row.state != "revoked" and not _is_known(row, ledger)
     )
-    return frozenset(found) if len(found) * ALONE <= len(rows) else None
+    return frozenset(ids) if len(ids) * ALONE <= len(rows) else None
 
 
 def streams(devices: Collection[str]) -> tuple[str, ...]:
-    """Return what says who these devices are, in the order of judging."""
+    """Return the document streams of these devices, in verification order."""
     own = [f"{kind}/{each}" for each in sorted(devices) for kind in ("member", "node")]
     return ("voucher/", *own) if own else ()
 

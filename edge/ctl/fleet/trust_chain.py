@@ -1,7 +1,7 @@
-"""What root says next: the first trust document, and each change of it.
+"""Builds the trust documents that root signs: the first one and each change.
 
-A trust document is always the one before with one thing changed and the next number,
-so nothing is lost by the way. Root names hubs and operators; it says nothing else.
+Each document is the previous one with one change and the next version, so nothing is
+lost. Root names only hubs and operators.
 """
 
 from collections.abc import Iterable
@@ -31,9 +31,9 @@ def first(fleet: str, root: str, operator: Operator, now: float) -> Trust:
 
 
 def with_hub(trust: Trust, hub: HubSite, ca: str, version: int, now: float) -> Trust:
-    """Return the next document, with this hub and its CA in place of any before.
+    """Return the next document, with this hub and its CA replacing the previous ones.
 
-    Another hub begins a generation: it does not know what the one before said last.
+    A different hub starts a new generation: it does not know its predecessor's state.
     """
     is_other = any(each.key != hub.key for each in trust.hubs)
     generation = trust.generation + is_other
@@ -41,7 +41,7 @@ def with_hub(trust: Trust, hub: HubSite, ca: str, version: int, now: float) -> T
 
 
 def with_keys(trust: Trust, keys: HubKeys, version: int, now: float) -> Trust:
-    """Return the next document, with the hub's keys sealed to root behind its CA."""
+    """Return the next document, with the hub's keys sealed to root after its CA."""
     certificate = hubkeys.certificate(trust.ca)
     ca = f"{certificate.rstrip()}\n{hubkeys.seal(keys, trust.root)}"
     return _next(trust, version, now, ca=ca)
@@ -51,36 +51,36 @@ def with_operator(trust: Trust, operator: Operator, version: int, now: float) ->
     """Return the next document, with an operator added, or renewed by name."""
     taken = [each.name for each in trust.operators if each.key == operator.key]
     if taken and taken != [operator.name]:
-        problem = f"cannot add operator {operator.name!r}: its key is {taken[0]!r}'s"
+        problem = f"cannot add operator {operator.name!r}: {taken[0]!r} has that key"
         raise ConfigError(problem)
     others = tuple(each for each in trust.operators if each.name != operator.name)
-    found = sorted((*others, operator), key=lambda each: each.name)
-    return _next(trust, version, now, operators=tuple(found))
+    operators = sorted((*others, operator), key=lambda each: each.name)
+    return _next(trust, version, now, operators=tuple(operators))
 
 
 def check_host(hub: int, nodes: Iterable[NodeRow]) -> None:
-    """Refuse `Scope.host` for a fleet in which somebody reads only the first schema.
+    """Reject `Scope.host` if the hub or a device reads only the first schema.
 
-    That field has no schema number, so nothing else keeps it from them. ``hub`` is the
-    number that the hub reads.
+    That field has no schema number, so no other check catches it. ``hub`` is the schema
+    number that the hub supports.
     """
     old = ["the hub"] if hub == schemas.FIRST else []
     old += [e.name for e in nodes if e.schema == schemas.FIRST and e.state != "revoked"]
     if old:
-        problem = f"cannot add --host: {few(old)} would take no word of root any more"
+        problem = f"cannot add --host: {few(old)} would reject all trust updates"
         raise ConfigError(f"{problem}, being too old for it; upgrade first")
 
 
 def without_operator(trust: Trust, name: str, version: int, now: float) -> Trust:
-    """Return the next document without an operator; the last one stays."""
-    kept = tuple(each for each in trust.operators if each.name != name)
-    if len(kept) == len(trust.operators):
-        raise ConfigError(f"cannot remove operator {name!r}: root names no such")
-    if not kept:
+    """Return the next document without an operator; the last cannot be removed."""
+    remaining = tuple(each for each in trust.operators if each.name != name)
+    if len(remaining) == len(trust.operators):
+        raise ConfigError(f"cannot remove operator {name!r}: no such operator")
+    if not remaining:
         problem = f"cannot remove operator {name!r}: it is the last one"
         advice = "make a key on another machine (`edgectl key make`) and add that first"
         raise ConfigError(f"{problem}; {advice}")
-    return _next(trust, version, now, operators=kept)
+    return _next(trust, version, now, operators=remaining)
 
 
 def _next(trust: Trust, version: int, now: float, **changes: object) -> Trust:

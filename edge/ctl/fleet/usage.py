@@ -1,4 +1,4 @@
-"""How busy devices and workloads are, by the latest figures that they told."""
+"""Resource usage of devices and workloads for `edgectl top`, from their metrics."""
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import TypeVar
@@ -11,19 +11,19 @@ from edge.ctl.output import tables, units
 from edge.legible import few
 
 SPEED = "_per_s"
-"""Behind the name of a counter: how quickly it grows."""
+"""Appended to a counter's name for its rate per second."""
 Figure = float | None
-"""None is what a device did not tell."""
+"""None if the device did not report the metric."""
 
 
 class DeviceUse(Struct, frozen=True, kw_only=True):
-    """How busy a device is; figures have the names of `edge.telemetry.keys`."""
+    """A device's resource usage; metrics are named as in `edge.telemetry.keys`."""
 
     node: str
     site: str
     state: str
     at: float
-    """When it told something last, 0 for never."""
+    """When the device last reported metrics, 0 for never."""
     cpu_percent: Figure = None
     mem_used_bytes: Figure = None
     mem_total_bytes: Figure = None
@@ -37,7 +37,7 @@ class DeviceUse(Struct, frozen=True, kw_only=True):
 
 
 class WorkloadUse(Struct, frozen=True, kw_only=True):
-    """How busy the replicas of a workload are on one device: it tells their sum."""
+    """The summed resource usage of a workload's replicas on one device."""
 
     deployment: str
     workload: str
@@ -69,74 +69,78 @@ WORKLOAD_ORDERS: Orders[WorkloadUse] = {
     "restarts": lambda row: row.restarts,
     "probe": lambda row: row.probe_ms,
 }
-"""By what rows can be sorted: what needs a look first."""
+"""The values of ``--sort``; the row under the most pressure comes first."""
 
 
 def device(row: FiguresRow) -> DeviceUse:
-    """Return how busy a device is."""
-    speeds = {f"{key}{SPEED}": value for key, value in row.speeds.items()}
-    told = {**row.latest, **speeds}
+    """Return a device's usage from its latest metrics."""
+    rates = {f"{key}{SPEED}": value for key, value in row.speeds.items()}
+    metrics = {**row.latest, **rates}
     return DeviceUse(
         node=row.node,
         site=row.site,
         state=row.state,
         at=row.at,
-        **{key: told[key] for key in DeviceUse.__struct_fields__[4:] if key in told},
+        **{
+            key: metrics[key]
+            for key in DeviceUse.__struct_fields__[4:]
+            if key in metrics
+        },
     )
 
 
 def keys(rows: Iterable[ReplicaRow]) -> list[str]:
-    """Return the names of the figures that say how busy replicas are."""
-    found = sorted({f"{row.deployment}/{row.workload}" for row in rows})
-    return [f"{workload}/{key}" for workload in found for key in OF_WORKLOADS]
+    """Return the names of the metrics that hold these replicas' usage."""
+    names = sorted({f"{row.deployment}/{row.workload}" for row in rows})
+    return [f"{workload}/{key}" for workload in names for key in OF_WORKLOADS]
 
 
 def workloads(
-    rows: Iterable[ReplicaRow], told: Iterable[FiguresRow]
+    rows: Iterable[ReplicaRow], metrics: Iterable[FiguresRow]
 ) -> Iterator[WorkloadUse]:
-    """Yield how busy replicas are, those of a workload on one device together."""
-    figures = {each.node: each for each in told}
+    """Yield the usage of each workload on each device."""
+    by_node = {each.node: each for each in metrics}
     together: dict[tuple[str, str, str], list[ReplicaRow]] = {}
     for row in rows:
         together.setdefault((row.deployment, row.workload, row.node), []).append(row)
-    for (deployment, workload, node), found in together.items():
-        said = figures.get(node)
-        latest = said.latest if said else {}
-        front = f"{deployment}/{workload}/"
+    for (deployment, workload, node), group in together.items():
+        reported = by_node.get(node)
+        latest = reported.latest if reported else {}
+        prefix = f"{deployment}/{workload}/"
         yield WorkloadUse(
             deployment=deployment,
             workload=workload,
-            replicas=tuple(row.replica for row in found),
+            replicas=tuple(row.replica for row in group),
             node=node,
-            site=found[0].site,
-            state=next((row.state for row in found if not row.healthy), "healthy"),
-            at=said.at if said else 0.0,
-            restarts=sum(row.restarts for row in found),
-            **{key: latest.get(front + key) for key in OF_WORKLOADS},
+            site=group[0].site,
+            state=next((row.state for row in group if not row.healthy), "healthy"),
+            at=reported.at if reported else 0.0,
+            restarts=sum(row.restarts for row in group),
+            **{key: latest.get(prefix + key) for key in OF_WORKLOADS},
         )
 
 
 def ordered(rows: Iterable[Use], order: str | None) -> list[Use]:
-    """Return rows, the most needy first; who does not tell comes last."""
+    """Sort rows by pressure, highest first; rows without the metric come last."""
     if order is None:
         return list(rows)
 
-    def place(row: Use) -> tuple[bool, float]:
+    def sort_key(row: Use) -> tuple[bool, float]:
         if isinstance(row, DeviceUse):
-            found = DEVICE_ORDERS[order](row)
+            value = DEVICE_ORDERS[order](row)
         else:
-            found = WORKLOAD_ORDERS[order](row)
-        return found is None, -(found or 0.0)
+            value = WORKLOAD_ORDERS[order](row)
+        return value is None, -(value or 0.0)
 
-    return sorted(rows, key=place)
+    return sorted(rows, key=sort_key)
 
 
 def devices_table(
     rows: Sequence[DeviceUse], now: float, *, is_wide: bool = False
 ) -> str:
-    """Return devices for people, and how old their figures are."""
+    """Format device usage as a table, with the age of the metrics."""
     titles = ("NODE", "SITE", "CPU", "MEMORY", "DISK FREE", "TEMPERATURE")
-    more = ("LOAD", "UP FOR") if is_wide else ()
+    more = ("LOAD", "UPTIME") if is_wide else ()
     lines = (
         (
             row.node,
@@ -144,22 +148,26 @@ def devices_table(
             _percent(row.cpu_percent),
             _part(row.mem_used_bytes, row.mem_total_bytes),
             _part(row.disk_free_bytes, row.disk_total_bytes),
-            _said(row.temp_c, "{:.0f} °C"),
-            _speed(row.net_rx_bytes_per_s),
-            _speed(row.net_tx_bytes_per_s),
-            *((_said(row.load_1m, "{:.2f}"), _span(row.uptime_s)) if is_wide else ()),
+            _format(row.temp_c, "{:.0f} °C"),
+            _rate(row.net_rx_bytes_per_s),
+            _rate(row.net_tx_bytes_per_s),
+            *(
+                (_format(row.load_1m, "{:.2f}"), _uptime(row.uptime_s))
+                if is_wide
+                else ()
+            ),
             tables.age(row.at, now),
             _remark(row),
         )
         for row in rows
     )
-    return tables.table((*titles, "RECEIVES", "SENDS", *more, "AGE", ""), lines)
+    return tables.table((*titles, "NET IN", "NET OUT", *more, "AGE", ""), lines)
 
 
 def workloads_table(
     rows: Sequence[WorkloadUse], now: float, *, is_wide: bool = False
 ) -> str:
-    """Return replicas for people, and how old their figures are."""
+    """Format workload usage as a table, with the age of the metrics."""
     titles = ("REPLICA", "NODE", *(("SITE",) if is_wide else ()), "STATE")
     lines = (
         (
@@ -170,7 +178,7 @@ def workloads_table(
             _percent(row.cpu_percent),
             _size(row.mem_used_bytes),
             str(row.restarts),
-            _said(row.probe_ms, "{:.0f} ms"),
+            _format(row.probe_ms, "{:.0f} ms"),
             tables.age(row.at, now),
         )
         for row in rows
@@ -179,13 +187,13 @@ def workloads_table(
 
 
 def data(row: DeviceUse | WorkloadUse) -> dict[str, object]:
-    """Return a row for programs: what was not told is null."""
+    """Return a row for JSON output; metrics that were not reported are null."""
     return structs.asdict(row)
 
 
 def _remark(row: DeviceUse) -> str:
-    """Return why its figures are old, or none."""
-    silent = "" if row.at else "it told no figures yet"
+    """Return why a device's metrics are stale or missing."""
+    silent = "" if row.at else "no metrics reported yet"
     return ", ".join(filter(None, (row.state if row.state != "ready" else "", silent)))
 
 
@@ -193,28 +201,30 @@ def _share(part: Figure, whole: Figure, sign: int = 1) -> Figure:
     return sign * part / whole if part is not None and whole else None
 
 
-def _sum(*figures: Figure) -> Figure:
-    found = [each for each in figures if each is not None]
-    return sum(found) if found else None
+def _sum(*values: Figure) -> Figure:
+    known = [each for each in values if each is not None]
+    return sum(known) if known else None
 
 
-def _said(value: Figure, how: str) -> str:
-    return "" if value is None else how.format(value)
+def _format(value: Figure, template: str) -> str:
+    return "" if value is None else template.format(value)
 
 
 def _percent(value: Figure) -> str:
-    return _said(value, "{:.1f} %" if (value or 0) < units.TENTHS_BELOW else "{:.0f} %")
+    return _format(
+        value, "{:.1f} %" if (value or 0) < units.TENTHS_BELOW else "{:.0f} %"
+    )
 
 
 def _size(value: Figure) -> str:
     return "" if value is None else units.rough(value)
 
 
-def _speed(value: Figure) -> str:
+def _rate(value: Figure) -> str:
     return "" if value is None else f"{units.rough(value)}/s"
 
 
-def _span(value: Figure) -> str:
+def _uptime(value: Figure) -> str:
     return "" if value is None else tables.age(1.0, 1.0 + value)
 
 

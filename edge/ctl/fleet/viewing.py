@@ -1,4 +1,4 @@
-"""Certificates for programs that read the broker and write nothing."""
+"""Issues read-only MQTT client certificates, for dashboards and integrations."""
 
 import secrets
 from pathlib import Path
@@ -23,7 +23,7 @@ EXTERNAL_BROKER = (
 
 
 class Viewer(Struct, frozen=True, kw_only=True):
-    """A certificate that was written, and where it is good."""
+    """A certificate file that was written, with its expiry and its broker."""
 
     certificate: Path
     ends_at: float
@@ -31,40 +31,40 @@ class Viewer(Struct, frozen=True, kw_only=True):
 
 
 def check(name: str) -> None:
-    """Raise `ConfigError` for what cannot name such a program."""
+    """Raise `ConfigError` unless ``name`` is a valid client name."""
     if not names.is_name(name):
         raise ConfigError(f"cannot name a dashboard {name!r}: use {names.NAME_RULE}")
 
 
-def let_in(opened: Fleet, name: str, folder: Path) -> Viewer:
-    """Ask the hub for a certificate; write it, its key and the fleet's authority."""
+def let_in(fleet: Fleet, name: str, folder: Path) -> Viewer:
+    """Request a certificate from the hub; write it, its key and the fleet's CA."""
     subject, seed = VIEWER_PREFIX + name, secrets.token_bytes(sealing.SEED_BYTES)
     stream = f"certificate/{subject}"
-    opened.fetch(stream)
-    _warn_of_lost_request(opened, name, stream)
+    fleet.fetch(stream)
+    _warn_of_lost_request(fleet, name, stream)
     request = CertificateRequest(
-        fleet=opened.context.fleet,
+        fleet=fleet.context.fleet,
         subject=subject,
         key=SigningKey(seed).public,
-        serial=opened.memory.next_version(stream),
+        serial=fleet.memory.next_version(stream),
     )
-    (result,) = opened.submit(request)
+    (result,) = fleet.submit(request)
     if not result.certificate:
-        raise WireError("cannot get a certificate: the hub accepted, and gave none")
+        raise WireError("cannot get a certificate: the hub's response contains none")
     certificate = folder / f"{name}.crt"
     files.write(certificate, result.certificate.encode(), mode=READABLE)
     files.write(folder / f"{name}.key", tls.ed25519_private_pem(seed))
-    write_authority(opened, folder)
+    write_authority(fleet, folder)
     return Viewer(
         certificate=certificate,
         ends_at=tls.validity(result.certificate.encode()).not_after,
-        broker=opened.trust.hubs[0].broker,
+        broker=fleet.trust.hubs[0].broker,
     )
 
 
-def hub_copy(opened: Fleet, stream: str) -> Document | None:
+def hub_copy(fleet: Fleet, stream: str) -> Document | None:
     """Return the hub's newest document of a stream, unverified and possibly stale."""
-    for data in opened.hub.documents(stream):
+    for data in fleet.hub.documents(stream):
         sealed = envelope.decode(data)
         document = documents.parse(sealed.payload_type, sealed.body)
         if document.stream == stream:
@@ -72,12 +72,12 @@ def hub_copy(opened: Fleet, stream: str) -> Document | None:
     return None
 
 
-def _warn_of_lost_request(opened: Fleet, name: str, stream: str) -> None:
+def _warn_of_lost_request(fleet: Fleet, name: str, stream: str) -> None:
     """Warn if a restored hub has no record of a certificate, so cannot revoke it."""
-    head = opened.ledger.head(stream)
+    head = fleet.ledger.head(stream)
     if head is None:
         return
-    stored = hub_copy(opened, stream)
+    stored = hub_copy(fleet, stream)
     if stored is None or stored.counter < head.counter:
         terminal.tell(
             f"warning: the hub lost its record of an earlier certificate for {name}, "
@@ -86,7 +86,7 @@ def _warn_of_lost_request(opened: Fleet, name: str, stream: str) -> None:
         )
 
 
-def write_authority(opened: Fleet, folder: Path) -> None:
-    """Write the certificate by which hub and broker are known."""
-    authority = hubkeys.certificate(opened.trust.ca).encode()
+def write_authority(fleet: Fleet, folder: Path) -> None:
+    """Write the CA certificate that verifies the hub and the broker."""
+    authority = hubkeys.certificate(fleet.trust.ca).encode()
     files.write(folder / CA, authority, mode=READABLE)

@@ -64,7 +64,7 @@ def test_it_stays_approved_when_the_token_closed_since():
 
 def test_a_device_first_seen_after_the_token_closed_is_not():
     """A hub that got hold of a seed could bring one up a year later."""
-    assert "had closed" in (refusal(fleet(N1), now=a.NOW + 2 * a.DAY) or "")
+    assert "had expired" in (refusal(fleet(N1), now=a.NOW + 2 * a.DAY) or "")
 
 
 def test_one_device_too_many_stops_them_all():

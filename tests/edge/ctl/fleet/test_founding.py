@@ -45,7 +45,7 @@ def test_a_second_one_changes_nothing(tmp_path):
     begin(tmp_path)
     before = sorted(tmp_path.rglob("*"))
     content = [path.read_bytes() for path in before if path.is_file()]
-    with pytest.raises(ConfigError, match="there is one already"):
+    with pytest.raises(ConfigError, match="already exists"):
         begin(tmp_path)
     assert sorted(tmp_path.rglob("*")) == before
     assert [path.read_bytes() for path in before if path.is_file()] == content
@@ -55,7 +55,7 @@ def test_keys_without_a_context_are_not_written_over(tmp_path):
     """The list of contexts was lost, the keys were not."""
     begin(tmp_path)
     (tmp_path / contexts.CONTEXTS).unlink()
-    with pytest.raises(ConfigError, match="there is one already"):
+    with pytest.raises(ConfigError, match="already exists"):
         begin(tmp_path)
 
 

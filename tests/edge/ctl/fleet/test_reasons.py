@@ -49,7 +49,7 @@ LOSS = [
 def test_the_chain_has_order_rule_loss_and_takeover():
     """What belongs to others, or to older versions, is left out."""
     (found,) = reasons.of_replicas([replica()], LOSS)
-    assert found.now == "healthy on n2, version 3"
+    assert found.now == "healthy on n2, revision 3"
     assert found.waits_for == ""
     assert [(each.by, each.text) for each in found.steps] == [
         ("hub", "accepted: event 2, signed by ada"),
@@ -75,7 +75,7 @@ def test_a_replica_that_was_taken_over_is_told_once():
         replica(slot="web/web.2", replica="web.2"),
     ]
     first, second = reasons.of_replicas(rows, LOSS)
-    assert (first.subject, first.now) == (SLOT, "healthy on n2, version 3")
+    assert (first.subject, first.now) == (SLOT, "healthy on n2, revision 3")
     assert first.elsewhere == (f"no longer on n1: {lost}",)
     assert (second.subject, second.elsewhere) == ("web/web.2", ())
 
@@ -84,15 +84,15 @@ def test_a_replica_on_its_way_is_told_once_too():
     """Where it serves; the other copy is about to take over."""
     rows = [replica(term=1), replica(node="n3", state="starting", healthy=False)]
     (found,) = reasons.of_replicas(rows, ())
-    assert found.now == "healthy on n2, version 3"
-    assert found.elsewhere == ("also on n3: starting, version 3",)
+    assert found.now == "healthy on n2, revision 3"
+    assert found.elsewhere == ("also on n3: starting, revision 3",)
 
 
 def test_what_is_not_well_says_what_it_waits_for():
     """In the hub's own words."""
     row = replica(node="", state="waiting", healthy=False, reason="needs label gpu=1")
     (found,) = reasons.of_replicas([row], ())
-    assert found.now == "waiting nowhere, version 3"
+    assert found.now == "waiting nowhere, revision 3"
     assert found.waits_for == "needs label gpu=1"
 
 
@@ -123,7 +123,7 @@ def test_an_empty_device_says_why_of_each_workload():
     view = NodeView(name="n3", site="shop")
     refused = reasons.refusals(view, deployments, elsewhere)
     assert refused == {
-        "web/api": "could run here, and runs on n2",
+        "web/api": "could run here, but runs on n2",
         "web/web": "needs label gpu=1",
     }
     row = NodeRow(name="n3", id="d-3", site="shop", labels={}, state="ready")

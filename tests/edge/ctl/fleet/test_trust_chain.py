@@ -57,7 +57,7 @@ def test_an_operator_of_the_same_name_is_renewed():
 def test_a_key_has_one_name():
     """A second name would hide who signed."""
     twin = a.operator("anna", key=a.OPERATOR.public)
-    with pytest.raises(ConfigError, match="its key is 'operator''s"):
+    with pytest.raises(ConfigError, match="'operator' has that key"):
         trust_chain.with_operator(a.trusted(), twin, 2, a.NOW)
 
 
@@ -70,7 +70,7 @@ def test_an_operator_is_removed():
 
 
 @pytest.mark.parametrize(
-    ("name", "said"), [("nobody", "names no such"), ("operator", "add that first")]
+    ("name", "said"), [("nobody", "no such operator"), ("operator", "add that first")]
 )
 def test_the_last_one_stays_and_a_stranger_is_not_there(name, said):
     """A fleet without operators could never be changed again but by root."""

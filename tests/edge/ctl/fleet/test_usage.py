@@ -49,7 +49,7 @@ def test_who_does_not_tell_is_named():
     """With its state, and no zeros in place of figures."""
     rows = [usage.device(figures("n1", at=0.0, state="offline"))]
     line = usage.devices_table(rows, NOW).splitlines()[1]
-    said = "n1 shop - - - - - - - offline, it told no figures yet"
+    said = "n1 shop - - - - - - - offline, no metrics reported yet"
     assert " ".join(line.split()) == said
     assert usage.data(rows[0])["cpu_percent"] is None
 
