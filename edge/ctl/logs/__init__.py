@@ -1,1 +1,1 @@
-"""Open this to change how `edgectl logs` puts the logs of many containers together."""
+"""`edgectl logs`: reads, merges and prints the logs of many containers."""

@@ -1,4 +1,4 @@
-"""A line of a log as it is shown: whose it is, when, and what, fit for a terminal."""
+"""Formats a log line for a terminal or as JSON, with its source and time."""
 
 import zlib
 
@@ -12,12 +12,12 @@ from node.logs.messages import OWN
 from node.logs.records import BILLION
 
 COLOURS = (36, 33, 32, 35, 34, 96, 93, 92, 95, 94)
-"""Of ECMA-48; without red, which would say that something is wrong."""
+"""ECMA-48 colour codes; red is left out because it would suggest an error."""
 GAP = " | "
 
 
 class Look(Struct, kw_only=True):
-    """How lines are shown."""
+    """Formats log lines, with optional source names, timestamps and colours."""
 
     has_names: bool = False
     has_times: bool = False
@@ -26,7 +26,7 @@ class Look(Struct, kw_only=True):
     """Characters of the longest name so far."""
 
     def text(self, line: Line) -> str:
-        """Return a line for people, with its end."""
+        """Format a line for a terminal, including the newline."""
         text = printed(line.text.decode("utf-8", "replace")) + "\n"
         if self.has_times:
             text = f"{time(line.at)} {text}"
@@ -37,15 +37,15 @@ class Look(Struct, kw_only=True):
         return f"{self._coloured(name)}{GAP}{text}"
 
     def _coloured(self, name: str) -> str:
-        shown = name.ljust(self.width)
+        padded = name.ljust(self.width)
         if not self.has_colours:
-            return shown
+            return padded
         colour = COLOURS[zlib.crc32(name.encode()) % len(COLOURS)]
-        return f"\x1b[{colour}m{shown}\x1b[0m"
+        return f"\x1b[{colour}m{padded}\x1b[0m"
 
 
 def whose(line: Line) -> str:
-    """Return who wrote a line, as `edgectl ps` calls it."""
+    """Return the name of a line's source, as `edgectl ps` shows it."""
     return line.slot or OWN
 
 
@@ -57,7 +57,7 @@ def time(at: int) -> str:
 
 
 def data(line: Line) -> dict[str, object]:
-    """Return a line for programs; its text is as it was written."""
+    """Return a line for JSON output, with its text unfiltered."""
     return {
         "at": line.at / BILLION,
         "node": line.node,

@@ -1,7 +1,7 @@
-"""Makes lines of what devices send: whole ones, however they were cut on the way.
+"""Reassembles the log chunks that devices send into whole lines.
 
-One that does not end is cut where it is long, so that a program which writes nothing
-else fills no memory here.
+An overlong line is split, so that a program that never writes a newline cannot exhaust
+memory here.
 """
 
 from typing import NamedTuple
@@ -16,14 +16,14 @@ LONGEST = 64 * 1024  # bytes
 
 
 class Target(NamedTuple):
-    """What one call reads: a replica on a device, or all of the device."""
+    """The source of one log stream: a replica on a device, or the whole device."""
 
     node: str
     slot: str = ""
 
 
 class Line(Struct, frozen=True, kw_only=True):
-    """What a container wrote, or a device decided."""
+    """One line of container output, or one event of a device."""
 
     at: int
     """Nanoseconds since the epoch, by the device's clock."""
@@ -35,19 +35,19 @@ class Line(Struct, frozen=True, kw_only=True):
 
 
 class Lines(Struct):
-    """What one device sends: how far it came, and lines that have no end yet."""
+    """Reassembles one device's log lines and tracks the position in each source."""
 
     node: str
     marks: dict[str, str] = field(default_factory=dict)
-    """Source → where to go on after the connection was lost."""
-    _begun: dict[tuple[str, bool], Line] = field(default_factory=dict)
+    """Source → the position to resume from after a lost connection."""
+    _partial: dict[tuple[str, bool], Line] = field(default_factory=dict)
 
     def add(self, piece: LogPiece) -> list[Line]:
-        """Return the lines that end in a piece."""
+        """Add a chunk and return the lines that it completes."""
         self.marks[piece.source] = piece.mark
-        found = []
-        for each in messages.unpacked(piece).split(b"\n"):
-            record = records.read(each)
+        complete = []
+        for raw in messages.unpacked(piece).split(b"\n"):
+            record = records.read(raw)
             if record is None:
                 continue
             key = (piece.source, record.is_error)
@@ -58,16 +58,16 @@ class Lines(Struct):
                 text=record.text,
                 is_error=record.is_error,
             )
-            if begun := self._begun.pop(key, None):
-                line = replace(begun, text=begun.text + record.text)
+            if start := self._partial.pop(key, None):
+                line = replace(start, text=start.text + record.text)
             if record.is_end or len(line.text) >= LONGEST:
-                found.append(line)
+                complete.append(line)
             else:
-                self._begun[key] = line
-        return found
+                self._partial[key] = line
+        return complete
 
     def rest(self) -> list[Line]:
-        """Return the lines that were begun, when nobody waits for their end."""
-        found = list(self._begun.values())
-        self._begun.clear()
-        return found
+        """Return and clear the incomplete lines."""
+        partial = list(self._partial.values())
+        self._partial.clear()
+        return partial

@@ -1,4 +1,4 @@
-"""Reads one log of a device, and goes on where a connection was lost."""
+"""Reads one log stream from a device, and resumes after a lost connection."""
 
 import time
 from collections.abc import Callable
@@ -14,102 +14,102 @@ from edge.remote.bodies import ReadLogs
 from node.logs.messages import LogPiece, Message, Messages
 
 AGAIN_AFTER = (0.2, 1.0, 2.0, 5.0)
-"""Seconds between tries to go on with a device that cannot be reached."""
-GAP = "lines are missing here: more was written than is kept"
+"""Seconds between attempts to reconnect to an unreachable device."""
+GAP = "lines are missing here: they were rotated away before they were read"
 
 
 class LogStream(Protocol):
-    """What a device sends in one call."""
+    """The bytes that a device sends in one log call."""
 
     def take(self) -> bytes | None:
-        """Return the next bytes, None at a good end; raise what went wrong."""
+        """Return the next bytes, or None at a clean end; raise on an error."""
 
     def close(self) -> None:
-        """Have the device stop."""
+        """Ask the device to stop sending."""
 
 
 class News(Struct, frozen=True, kw_only=True):
-    """What came of a log."""
+    """An update from a log reader: lines, a notice, or the end of the stream."""
 
     target: Target
     lines: tuple[Line, ...] = ()
     clock: float | None = None
-    """Everything that there was has come; what time the device believes it is."""
+    """The device's current time; set once the backlog has been sent."""
     remark: str = ""
-    """For people."""
+    """A notice to print for the user."""
     end: EdgeError | None = None
-    """Why nothing more will come."""
+    """The error that ended the stream."""
     is_over: bool = False
 
 
 class Listening:
-    """One log; `run` it in a thread of its own."""
+    """Reads one log stream; call `run` in a thread of its own."""
 
     def __init__(
         self,
         target: Target,
-        asked: ReadLogs,
+        request: ReadLogs,
         call: Callable[[Target, ReadLogs], LogStream],
-        tell: Callable[[News], None],
+        on_update: Callable[[News], None],
     ) -> None:
-        """Know nothing yet."""
+        """Do not connect yet."""
         self._target = target
-        self._asked = asked
+        self._request = request
         self._call = call
-        self._news = tell
+        self._on_update = on_update
         self._lines = Lines(target.node)
         self._stream: LogStream | None = None
         self._tries = 0
 
     def run(self) -> None:
-        """Tell what comes until it is over; only a refusal stops one that follows."""
+        """Emit updates until the log ends; with ``follow``, retry unless rejected."""
         while True:
             try:
                 self._read()
             except EdgeError as error:
-                if not self._asked.follow or _is_final(error):
-                    self._tell(end=error, is_over=True)
+                if not self._request.follow or _is_final(error):
+                    self._emit(end=error, is_over=True)
                     return
                 if not self._tries:
-                    self._tell(remark=f"{error}; trying again")
+                    self._emit(remark=f"{error}; retrying")
             else:
-                self._tell(lines=tuple(self._lines.rest()), is_over=True)
+                self._emit(lines=tuple(self._lines.rest()), is_over=True)
                 return
             time.sleep(AGAIN_AFTER[min(self._tries, len(AGAIN_AFTER) - 1)])
             self._tries += 1
 
     def close(self) -> None:
-        """Have the device stop."""
+        """Ask the device to stop sending."""
         if self._stream is not None:
             with suppress(EdgeError):
                 self._stream.close()
 
     def _read(self) -> None:
-        asked = structs.replace(self._asked, after=dict(self._lines.marks))
-        self._stream, whole = self._call(self._target, asked), Messages()
+        request = structs.replace(self._request, after=dict(self._lines.marks))
+        self._stream, decoder = self._call(self._target, request), Messages()
         try:
             while (content := self._stream.take()) is not None:
-                for message in whole.add(content):
+                for message in decoder.add(content):
                     self._tries = 0
-                    self._pass_on(message)
+                    self._handle_message(message)
         finally:
             self.close()
 
-    def _pass_on(self, message: Message) -> None:
+    def _handle_message(self, message: Message) -> None:
         if not isinstance(message, LogPiece):
-            self._tell(clock=message.now)
+            self._emit(clock=message.now)
             return
         if message.has_gap:
-            self._tell(remark=f"{message.slot or self._target.node}: {GAP}")
-        if found := self._lines.add(message):
-            self._tell(lines=tuple(found))
+            self._emit(remark=f"{message.slot or self._target.node}: {GAP}")
+        if lines := self._lines.add(message):
+            self._emit(lines=tuple(lines))
 
-    def _tell(self, **news: object) -> None:
-        self._news(News(target=self._target, **news))  # type: ignore[arg-type]
+    def _emit(self, **fields: object) -> None:
+        self._on_update(News(target=self._target, **fields))  # type: ignore[arg-type]
 
 
 def _is_final(error: EdgeError) -> bool:
-    """Return whether trying again cannot help."""
+    """Return whether retrying cannot help."""
     if isinstance(error, Ended):
         return error.code in {Exit.NOT_ALLOWED, Exit.NOT_FOUND, Exit.USAGE}
     return isinstance(error, TrustError)

@@ -1,8 +1,8 @@
-"""Puts lines of many containers in the order of time.
+"""Merges the log lines of many containers in time order.
 
-Those of one container come in order; of two, one may overtake the other by as long as a
-device needs to send them. So a line waits a moment for older ones. What was written
-before anybody looked waits until all have sent theirs, unless a device is gone.
+One container's lines arrive in order, but lines of different containers can overtake
+each other by a device's sending delay. So each line is buffered briefly. The backlog is
+held until every source has sent its own, unless a device is down.
 """
 
 from collections.abc import Iterable
@@ -12,33 +12,33 @@ from msgspec import Struct, field
 from edge.ctl.logs.lines import Line, Target
 
 MOMENT = 0.3
-"""Seconds; a device looks for new lines each 0.1 s."""
+"""Seconds that a line is buffered; a device polls for new lines every 0.1 s."""
 BEGINNING = 2.0
-"""Seconds that the first lines wait for whoever sends none."""
+"""Seconds that the first lines wait for sources that have sent nothing."""
 CLOCK_IS_WRONG = 5.0
-"""Seconds; less may be the time that an answer took."""
+"""Seconds; a smaller offset may just be the latency of the response."""
 BILLION = 1_000_000_000
 
 
 class Merging(Struct, kw_only=True):
-    """Lines that wait; ``now`` is seconds of a clock that never jumps."""
+    """Buffers lines and releases them in order; ``now`` is a monotonic clock."""
 
     begun_at: float
     awaited: set[Target]
-    """Those that have not sent all that there was."""
+    """The sources that have not yet sent their whole backlog."""
     moment: float = MOMENT
     _has_begun: bool = False
     _waiting: list[tuple[float, Line]] = field(default_factory=list)
-    """When each came, and the line."""
+    """Each line with its arrival time."""
     _behind: dict[str, int] = field(default_factory=dict)
-    """Device → nanoseconds that its clock lacks, where it is wrong."""
+    """Device → nanoseconds that its clock is behind, if it is skewed."""
 
     def add(self, lines: Iterable[Line], now: float) -> None:
-        """Take in lines as they come."""
+        """Buffer lines that have just arrived."""
         self._waiting += [(now, line) for line in lines]
 
     def has_all(self, log: Target) -> None:
-        """Note that all there was of a log has come, or will not."""
+        """Record that a source has sent its whole backlog, or never will."""
         self.awaited.discard(log)
 
     def set_clock(self, node: str, behind: float) -> None:

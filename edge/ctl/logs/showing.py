@@ -1,4 +1,4 @@
-"""Has several logs read at once, and prints their lines in order as they come."""
+"""Reads several logs concurrently and prints their lines in time order."""
 
 import threading
 import time
@@ -20,72 +20,72 @@ from edge.errors import EdgeError
 from edge.remote.bodies import ReadLog, ReadLogs
 
 WAITING_MAX = 64
-"""Messages that wait for a slow terminal; then the devices wait, too."""
+"""Updates queued for a slow terminal; beyond that, the devices are slowed down."""
 TICK = 0.05
-"""Seconds between looks whether a line has waited long enough."""
+"""Seconds between checks for buffered lines that are due."""
 POLL = 20.0
 """Seconds of one long poll."""
 AGAIN = 5.0
 WATCH_AFTER = 1.0
-"""Seconds for the first lines: until then the hub has nothing else to do for them."""
+"""Seconds before watching replicas, so that the hub serves the first lines first."""
 Rows = tuple[ReplicaRow, ...]
 
 
 class Showing(Struct, kw_only=True):
-    """All logs that one command reads."""
+    """Reads and prints all logs of one `edgectl logs` command."""
 
     opened: Fleet
     asked: ReadLogs
     text: Callable[[Line], bytes]
-    """Returns a line as it is printed, with its end."""
+    """Formats a line for printing, including the newline."""
     find: Callable[[Rows], tuple[Target, ...]]
-    """Returns whose logs are meant, by what runs where."""
-    _news: Queue[News | Rows] = field(default_factory=lambda: Queue(WAITING_MAX))
-    _open: dict[Target, Listening] = field(default_factory=dict)
+    """Returns the logs to read, given the current replicas."""
+    _updates: Queue[News | Rows] = field(default_factory=lambda: Queue(WAITING_MAX))
+    _readers: dict[Target, Listening] = field(default_factory=dict)
     _has_begun: threading.Event = field(default_factory=threading.Event)
     _code: Exit = Exit.OK
 
     def run(self, targets: tuple[Target, ...]) -> Exit:
-        """Print until all is said; return how the command ends."""
-        began = time.monotonic()
-        # What asks the hub or a person for something does so before the threads begin.
-        for each in targets:
-            calling.device(self.opened, each.node)
+        """Print until every log has ended; return the exit code."""
+        started = time.monotonic()
+        # Fetch device keys and prompt for the passphrase before any thread starts.
+        for target in targets:
+            calling.device(self.opened, target.node)
         _ = self.opened.operator
         is_alone = len(targets) == 1 and bool(targets[0].slot)
-        merging = Merging(
-            begun_at=began,
+        merger = Merging(
+            begun_at=started,
             awaited=set(targets),
             moment=0.0 if is_alone else MOMENT,
         )
-        for each in targets:
-            self._listen(each, self.asked)
+        for target in targets:
+            self._start_reader(target, self.asked)
         if self.asked.follow:
             threading.Thread(target=self._watch, name="replicas", daemon=True).start()
         try:
-            while self._open:
-                self._take_in(merging)
-                self._print(merging.take(time.monotonic()))
-            self._print(merging.take(time.monotonic(), is_over=True))
+            while self._readers:
+                self._drain_updates(merger)
+                self._print(merger.take(time.monotonic()))
+            self._print(merger.take(time.monotonic(), is_over=True))
         finally:
-            for log in self._open.values():
+            for log in self._readers.values():
                 log.close()
         return self._code
 
-    def _listen(self, target: Target, asked: ReadLogs) -> None:
-        log = Listening(target, asked, self._call, self._news.put)
-        self._open[target] = log
-        threading.Thread(target=log.run, name="log", daemon=True).start()
+    def _start_reader(self, target: Target, request: ReadLogs) -> None:
+        reader = Listening(target, request, self._call, self._updates.put)
+        self._readers[target] = reader
+        threading.Thread(target=reader.run, name="log", daemon=True).start()
 
-    def _call(self, target: Target, asked: ReadLogs) -> LogStream:
+    def _call(self, target: Target, request: ReadLogs) -> LogStream:
         if not target.slot:
-            return calling.call(self.opened, target.node, "logs", asked)
-        fields = structs.asdict(asked)
-        one = ReadLog(slot=target.slot, **fields)
-        return calling.call(self.opened, target.node, "log", one)
+            return calling.call(self.opened, target.node, "logs", request)
+        fields = structs.asdict(request)
+        body = ReadLog(slot=target.slot, **fields)
+        return calling.call(self.opened, target.node, "log", body)
 
     def _watch(self) -> None:
-        """Tell what runs where whenever that changes: replicas move, others come."""
+        """Queue the replica list whenever it changes, as replicas move or are added."""
         self._has_begun.wait(WATCH_AFTER)
         hub, etag = self.opened.another_hub(), ""
         while True:
@@ -95,44 +95,44 @@ class Showing(Struct, kw_only=True):
                 time.sleep(AGAIN)
             else:
                 if rows is not None:
-                    self._news.put(tuple(rows))
+                    self._updates.put(tuple(rows))
 
-    def _take_in(self, merging: Merging) -> None:
-        """Wait a moment for news, and take in all there are by then."""
+    def _drain_updates(self, merger: Merging) -> None:
+        """Wait briefly for an update, then handle all that are queued."""
         with suppress(Empty):
-            news = self._news.get(timeout=TICK)
+            update = self._updates.get(timeout=TICK)
             self._has_begun.set()
             for _ in range(WAITING_MAX):
-                if isinstance(news, News):
-                    self._hear(news, merging)
+                if isinstance(update, News):
+                    self._handle_update(update, merger)
                 else:
-                    self._follow(news, merging.begun_at)
-                news = self._news.get_nowait()
+                    self._add_readers(update, merger.begun_at)
+                update = self._updates.get_nowait()
 
-    def _hear(self, news: News, merging: Merging) -> None:
-        merging.add(news.lines, time.monotonic())
-        if news.clock is not None:
-            merging.set_clock(news.target.node, self.opened.now() - news.clock)
-            merging.has_all(news.target)
-        if news.remark:
-            terminal.tell(f"edgectl: {news.remark}")
-            merging.has_all(news.target)
-        if news.is_over:
-            merging.has_all(news.target)
-            del self._open[news.target]
-        if news.end is not None:
-            terminal.tell(f"edgectl: {news.end}")
-            self._code = self._code or code_of(news.end)
+    def _handle_update(self, update: News, merger: Merging) -> None:
+        merger.add(update.lines, time.monotonic())
+        if update.clock is not None:
+            merger.set_clock(update.target.node, self.opened.now() - update.clock)
+            merger.has_all(update.target)
+        if update.remark:
+            terminal.tell(f"edgectl: {update.remark}")
+            merger.has_all(update.target)
+        if update.is_over:
+            merger.has_all(update.target)
+            del self._readers[update.target]
+        if update.end is not None:
+            terminal.tell(f"edgectl: {update.end}")
+            self._code = self._code or code_of(update.end)
 
-    def _follow(self, rows: Rows, begun_at: float) -> None:
-        """Listen to replicas that came, from when this command began."""
-        with suppress(EdgeError):  # none is left, or the hub is away: later, then
-            for each in self.find(rows):
-                if each not in self._open:
-                    calling.device(self.opened, each.node)
-                    since = time.monotonic() - begun_at
-                    self._listen(
-                        each, structs.replace(self.asked, lines=None, since=since)
+    def _add_readers(self, rows: Rows, started_at: float) -> None:
+        """Start reading new replicas' logs, from the time that this command started."""
+        with suppress(EdgeError):  # no replica is left, or the hub is down: retry later
+            for target in self.find(rows):
+                if target not in self._readers:
+                    calling.device(self.opened, target.node)
+                    since = time.monotonic() - started_at
+                    self._start_reader(
+                        target, structs.replace(self.asked, lines=None, since=since)
                     )
 
     def _print(self, lines: Iterable[Line]) -> None:

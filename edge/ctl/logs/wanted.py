@@ -1,4 +1,4 @@
-"""Which logs a person means: of a workload's replicas, or of whole devices."""
+"""Resolves a name or label selector to the logs of replicas or whole devices."""
 
 from collections.abc import Callable, Collection, Iterable
 
@@ -8,9 +8,9 @@ from edge.ctl.output.exits import Ended, Exit, not_found
 from edge.ctl.remote import targets
 
 STREAMS_MAX = 64
-"""Each takes two connections to the hub."""
+"""The most logs read at once; each takes two connections to the hub."""
 OWN = ("site", "name")
-"""What else a device has, and selects like a label."""
+"""Device attributes that can be selected like labels."""
 
 
 def find(
@@ -19,26 +19,26 @@ def find(
     replicas: Collection[ReplicaRow],
     nodes: Callable[[], Collection[NodeRow]],
 ) -> tuple[Target, ...]:
-    """Return whose logs are meant; raise if there are none, or too many.
+    """Return the logs to read; raise if there are none or too many.
 
-    What no replica is called may be a device. Without a name all devices are meant that
-    have the labels. ``nodes`` is only asked for devices if that takes them.
+    A name that matches no replica may be a device. Without a name, all devices with the
+    labels are selected. ``nodes`` is called only if the device list is needed.
     """
-    wanted = dict(labels)
-    if wanted:
-        chosen = {row.name for row in _labelled(nodes(), wanted)}
-        replicas = [row for row in replicas if row.node in chosen]
-        if not chosen:
+    selector = dict(labels)
+    if selector:
+        selected = {row.name for row in _labelled(nodes(), selector)}
+        replicas = [row for row in replicas if row.node in selected]
+        if not selected:
             problem = "cannot find a device with these labels"
             raise not_found(f"{problem}; see `edgectl get nodes`")
     if name:
-        found = _named(name, replicas, nodes)
+        matches = _named(name, replicas, nodes)
     else:
-        found = [Target(node) for node in sorted(chosen)]
-    if len(found) > STREAMS_MAX:
-        problem = f"cannot read {len(found)} logs at once, {STREAMS_MAX} are the most"
-        raise Ended(Exit.USAGE, f"{problem}; name a replica, or devices by -l")
-    return tuple(found)
+        matches = [Target(node) for node in sorted(selected)]
+    if len(matches) > STREAMS_MAX:
+        problem = f"cannot read {len(matches)} logs at once: the limit is {STREAMS_MAX}"
+        raise Ended(Exit.USAGE, f"{problem}; name a replica, or select devices with -l")
+    return tuple(matches)
 
 
 def _named(
@@ -53,12 +53,12 @@ def _named(
 
 
 def _labelled(rows: Iterable[NodeRow], labels: dict[str, str]) -> Iterable[NodeRow]:
-    from edge.ctl.fleet import device_rows  # placement comes with it
+    from edge.ctl.fleet import device_rows  # imported late: it loads the scheduler
 
-    carried = {key: word for key, word in labels.items() if key not in OWN}
-    found = (
+    plain_labels = {key: word for key, word in labels.items() if key not in OWN}
+    matches = (
         row
         for row in rows
         if all(labels.get(key) in {None, getattr(row, key)} for key in OWN)
     )
-    return device_rows.labelled(found, carried.items())
+    return device_rows.labelled(matches, plain_labels.items())

@@ -62,7 +62,7 @@ def test_a_lost_connection_loses_and_doubles_nothing():
     news = told(device)
     assert [each.text for new in news for each in new.lines] == [b"one", b"two"]
     assert [each.after for each in device.asked] == [{}, {"abc": "2"}]
-    assert "trying again" in "".join(each.remark for each in news)
+    assert "retrying" in "".join(each.remark for each in news)
     assert news[-1].is_over
 
 
