@@ -1,1 +1,1 @@
-"""Open this to change what `edgectl net` says of services and of who may call them."""
+"""`edgectl net`: services, network policy checks, connectivity tests and tunnels."""

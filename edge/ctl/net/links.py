@@ -1,4 +1,4 @@
-"""The tunnels between devices of a site, as each end of them tells."""
+"""The tunnels between a site's devices, as each end reports them."""
 
 from collections.abc import Iterable, Iterator, Mapping
 
@@ -9,22 +9,22 @@ from edge.ctl.output import tables, units
 
 
 class LinkRow(Struct, frozen=True, kw_only=True):
-    """One end of a tunnel, as `edgectl net links -o json` has it."""
+    """One end of a tunnel: a row of `edgectl net links -o json`."""
 
     node: str
     peer: str
     endpoint: str = ""
-    """Where ``node`` heard ``peer`` last, "" for never."""
+    """The address from which ``node`` last heard ``peer``, "" for never."""
     heard_ago: float | None = None
-    """Seconds since they last agreed on a key, which they do every two minutes while
-    something passes."""
+    """Seconds since the last handshake, which repeats every two minutes under traffic.
+    """
     received: int = 0
     """Bytes."""
     sent: int = 0
 
 
-class _End(Struct, frozen=True, kw_only=True):
-    """What a device says of a neighbour."""
+class _Tunnel(Struct, frozen=True, kw_only=True):
+    """A device's report on its tunnel to one neighbour."""
 
     node: str
     endpoint: str = ""
@@ -33,46 +33,46 @@ class _End(Struct, frozen=True, kw_only=True):
     sent: int = 0
 
 
-class _Told(Struct, frozen=True, kw_only=True):
-    """What is read of a device's answer; an older one says nothing of tunnels."""
+class _TunnelReport(Struct, frozen=True, kw_only=True):
+    """The part of a device's response used here; older devices report no tunnels."""
 
-    tunnels: tuple[_End, ...] = ()
+    tunnels: tuple[_Tunnel, ...] = ()
 
 
-def rows(told: Mapping[str, object]) -> tuple[LinkRow, ...]:
-    """Return every end of a tunnel of the devices that answered, by name."""
-    return tuple(_rows(told))
+def rows(responses: Mapping[str, object]) -> tuple[LinkRow, ...]:
+    """Return the tunnel ends of the devices that responded, sorted by name."""
+    return tuple(_rows(responses))
 
 
 def _ago(seconds: float | None) -> str:
     return "never" if seconds is None else f"{units.span(seconds)} ago"
 
 
-def _rows(told: Mapping[str, object]) -> Iterator[LinkRow]:
-    for node, answer in sorted(told.items()):
-        for each in _read(answer).tunnels:
+def _rows(responses: Mapping[str, object]) -> Iterator[LinkRow]:
+    for node, answer in sorted(responses.items()):
+        for tunnel in _read(answer).tunnels:
             yield LinkRow(
                 node=node,
-                peer=each.node,
-                endpoint=each.endpoint,
-                heard_ago=each.heard_ago,
-                received=each.received,
-                sent=each.sent,
+                peer=tunnel.node,
+                endpoint=tunnel.endpoint,
+                heard_ago=tunnel.heard_ago,
+                received=tunnel.received,
+                sent=tunnel.sent,
             )
 
 
-def _read(answer: object) -> _Told:
-    """Return what a device told; one that tells nonsense has told nothing."""
+def _read(answer: object) -> _TunnelReport:
+    """Parse a device's response; a malformed one counts as empty."""
     try:
-        return msgspec.convert(answer, _Told)
+        return msgspec.convert(answer, _TunnelReport)
     except msgspec.ValidationError:
-        return _Told()
+        return _TunnelReport()
 
 
-def table(found: Iterable[LinkRow]) -> str:
-    """Return `edgectl net links` for people."""
+def table(links: Iterable[LinkRow]) -> str:
+    """Format the table of `edgectl net links`."""
     return tables.table(
-        ("NODE", "PEER", "AT", "HEARD", "RECEIVED", "SENT"),
+        ("NODE", "PEER", "ENDPOINT", "LAST HANDSHAKE", "RECEIVED", "SENT"),
         (
             (
                 row.node,
@@ -82,6 +82,6 @@ def table(found: Iterable[LinkRow]) -> str:
                 units.rough(row.received),
                 units.rough(row.sent),
             )
-            for row in found
+            for row in links
         ),
     )

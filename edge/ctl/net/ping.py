@@ -1,4 +1,4 @@
-"""Has containers call a service for real, and says how each replica answered."""
+"""Tests real connections from containers to each replica of a service."""
 
 from collections.abc import Iterable, Sequence
 from concurrent.futures import ThreadPoolExecutor
@@ -18,58 +18,58 @@ from edge.names import replica_of
 from edge.remote.bodies import Attempts, Reach
 
 CALLERS_MAX = 20
-"""Callers that are tried, each on another device: what somebody can read."""
+"""The most callers tested, one on each device, to keep the output readable."""
 AT_ONCE = 5
 WITHIN = 15.0
-"""Seconds for a device to tell."""
+"""Seconds to wait for a device's response."""
 SIZE_MAX = 1 << 20
-"""Bytes of an answer: a hundred replicas take a hundredth."""
+"""Bytes; a hundred replicas need about a hundredth of it."""
 REFUSED = "refused"
-UNTRIED = "nothing to try: no healthy replica within reach, or UDP ports alone"
+UNTRIED = "nothing to test: no reachable healthy replica, or only UDP ports"
 
 
 class Ping(Struct, frozen=True, kw_only=True):
-    """A call that was tried, as `edgectl net ping -o json` has it."""
+    """One connection attempt: a row of `edgectl net ping -o json`."""
 
     replica: str
-    """Who called."""
+    """The calling replica."""
     node: str
     to_node: str = ""
-    """Whose replica was called; "" where only another site knows."""
+    """The device of the called replica; "" if it is at another site."""
     address: str = ""
     port: int = 0
     seconds: float | None = None
-    """Until the connection stood, None where it never did."""
+    """The time to connect, or None if the connection failed."""
     problem: str = ""
 
 
 def callers(rows: Iterable[ReplicaRow], workload: str) -> tuple[ReplicaRow, ...]:
-    """Return the replicas of a workload to try it from: one on each device."""
-    found: dict[str, ReplicaRow] = {}
+    """Return the replicas of a workload to test from, one on each device."""
+    by_node: dict[str, ReplicaRow] = {}
     for row in rows:
         if f"{row.deployment}/{row.workload}" == workload and row.node:
-            found.setdefault(row.node, row)
-    return tuple(found.values())[:CALLERS_MAX]
+            by_node.setdefault(row.node, row)
+    return tuple(by_node.values())[:CALLERS_MAX]
 
 
 def ping(
-    opened: Fleet, calling_rows: Sequence[ReplicaRow], service: str
+    fleet: Fleet, calling_rows: Sequence[ReplicaRow], service: str
 ) -> tuple[Ping, ...]:
-    """Return how a service answers each of these; asks for a passphrase if it must."""
-    _ = opened.operator  # threads ask nobody
+    """Test a service from each replica; may prompt for the passphrase."""
+    _ = fleet.operator  # unlock now: threads cannot prompt
     for row in calling_rows:
-        calling.device(opened, row.node)
+        calling.device(fleet, row.node)
     with ThreadPoolExecutor(AT_ONCE, "ping") as pool:
-        found = pool.map(lambda row: _from(opened, row, service), calling_rows)
-        return tuple(each for several in found for each in several)
+        results = pool.map(lambda row: _ping_from(fleet, row, service), calling_rows)
+        return tuple(each for several in results for each in several)
 
 
-def _from(opened: Fleet, row: ReplicaRow, service: str) -> tuple[Ping, ...]:
+def _ping_from(fleet: Fleet, row: ReplicaRow, service: str) -> tuple[Ping, ...]:
     own = Ping(replica=replica_of(row.slot), node=row.node)
     try:
-        tried = _asked(opened, row, service).tried
+        tried = _request_attempts(fleet, row, service).tried
     except (EdgeError, TimeoutError) as error:
-        return (replace(own, problem=str(error) or "it does not answer"),)
+        return (replace(own, problem=str(error) or "the device did not respond"),)
     if not tried:
         return (replace(own, problem=UNTRIED),)
     return tuple(
@@ -85,46 +85,46 @@ def _from(opened: Fleet, row: ReplicaRow, service: str) -> tuple[Ping, ...]:
     )
 
 
-def _asked(opened: Fleet, row: ReplicaRow, service: str) -> Attempts:
-    said = b""
+def _request_attempts(fleet: Fleet, row: ReplicaRow, service: str) -> Attempts:
+    response = b""
     body = Reach(slot=row.slot, service=service)
-    with calling.call(opened, row.node, "reach", body) as stream:
+    with calling.call(fleet, row.node, "reach", body) as stream:
         while (piece := stream.take(WITHIN)) is not None:
-            said += piece
-            if len(said) > SIZE_MAX:
-                raise WireError("it told more than anybody reads")
+            response += piece
+            if len(response) > SIZE_MAX:
+                raise WireError("the response is too large")
     try:
-        return msgspec.json.decode(said, type=Attempts)
+        return msgspec.json.decode(response, type=Attempts)
     except (msgspec.MsgspecError, RecursionError) as error:
-        raise WireError(f"cannot read what it told: {error}") from error
+        raise WireError(f"cannot parse the response: {error}") from error
 
 
-def table(found: Iterable[Ping]) -> str:
-    """Return `edgectl net ping` for people."""
+def table(results: Iterable[Ping]) -> str:
+    """Format the table of `edgectl net ping`."""
     return tables.table(
-        ("FROM", "TO", "ADDRESS", "ANSWERED"),
+        ("FROM", "TO", "ADDRESS", "RESULT"),
         (
             (
                 f"{each.replica} on {each.node}",
                 each.to_node or ("another site" if each.address else ""),
                 f"{each.address}:{each.port}" if each.address else "",
-                each.problem if each.seconds is None else _spelled(each.seconds),
+                each.problem if each.seconds is None else _format_latency(each.seconds),
             )
-            for each in found
+            for each in results
         ),
     )
 
 
-def judged(found: Sequence[Ping], service: str) -> Finding:
-    """Return it as one of the things that have to be so."""
-    bad = [each for each in found if each.seconds is None and each.address]
-    untried = [each for each in found if not each.address]
+def judged(results: Sequence[Ping], service: str) -> Finding:
+    """Summarise the connection attempts as one finding of `edgectl net why`."""
+    bad = [each for each in results if each.seconds is None and each.address]
+    untried = [each for each in results if not each.address]
     if untried and not bad:
         text = few(f"{each.replica} on {each.node}: {each.problem}" for each in untried)
-        return warning("connection", f"not tried from {text}", "edgectl net ping")
+        return warning("connection", f"not tested from {text}", "edgectl net ping")
     if not bad:
-        slowest = max(each.seconds or 0.0 for each in found)
-        return fine("connection", f"answered within {_spelled(slowest)}")
+        slowest = max(each.seconds or 0.0 for each in results)
+        return fine("connection", f"connected within {_format_latency(slowest)}")
     text = few(f"{e.replica} on {e.node} to {e.to_node}: {e.problem}" for e in bad)
     advice = f"edgectl logs {service}"
     if all(each.problem != REFUSED for each in bad):
@@ -132,5 +132,5 @@ def judged(found: Sequence[Ping], service: str) -> Finding:
     return problem("connection", text, advice)
 
 
-def _spelled(seconds: float) -> str:
+def _format_latency(seconds: float) -> str:
     return f"{seconds * 1000:.1f} ms" if seconds < 1 else units.span(seconds)

@@ -1,4 +1,4 @@
-"""Services of the fleet: where each answers, how it does, and who may call it."""
+"""Lists the fleet's services with their addresses, health and allowed callers."""
 
 from collections.abc import Collection, Iterable, Iterator, Mapping
 
@@ -16,18 +16,18 @@ from edge.services.policy import Service
 Fleet = Mapping[str, Deployment]
 """Deployments by name."""
 ALL = "/*"
-"""``shop/*``: every workload of a deployment calls what is served in it."""
-ADVICE = "a workload is one once its manifest has `serves = [ … ]`"
+"""As in ``shop/*``: every workload of a deployment may call its services."""
+ADVICE = "add `serves = [ … ]` to a workload's manifest to make it a service"
 
 
 class ServiceRow(Struct, frozen=True, kw_only=True):
-    """A service, as `edgectl net -o json` has it."""
+    """A service: a row of `edgectl net -o json`."""
 
     service: str
     """``shop/db``."""
     address: str
     ports: tuple[str, ...]
-    """As a manifest has them: ``5432``, ``53/udp``."""
+    """As written in a manifest: ``5432``, ``53/udp``."""
     healthy: int
     replicas: int
     nodes: tuple[str, ...]
@@ -35,46 +35,51 @@ class ServiceRow(Struct, frozen=True, kw_only=True):
     callers: tuple[str, ...]
     """``shop/*`` and each workload of other deployments that may call it."""
     lan: tuple[str, ...] = ()
-    """Of a function, the ports of devices on which anybody starts it."""
+    """For a function, the device ports on which any LAN client can trigger it."""
 
 
 def rows(deployments: Fleet, replicas: Iterable[ReplicaRow]) -> tuple[ServiceRow, ...]:
-    """Return every service of the fleet, by name."""
+    """Return every service of the fleet, sorted by name."""
     copies: dict[str, list[ReplicaRow]] = {}
     for row in replicas:
         copies.setdefault(f"{row.deployment}/{row.workload}", []).append(row)
     callers = _callers(deployments)
-    services = {each.name: each for each in policy.services(deployments)}
+    services = {service.name: service for service in policy.services(deployments)}
     lan: dict[str, tuple[str, ...]] = {}
-    for of, deployment in deployments.items():
-        for each in filter(ports.of_function, deployment.workloads):
-            name = f"{of}/{each.name}"
-            lan[name] = tuple(map(difference.host_port, ports.of_function(each)))
-            # One that was signed with a port of its device has no address, and is open.
-            nameless = Service(deployment=of, workload=each.name, address="", serves=())
+    for owner, deployment in deployments.items():
+        for service in filter(ports.of_function, deployment.workloads):
+            name = f"{owner}/{service.name}"
+            lan[name] = tuple(map(difference.host_port, ports.of_function(service)))
+            # A function signed with a host port has no service address and is open to
+            # all.
+            nameless = Service(
+                deployment=owner, workload=service.name, address="", serves=()
+            )
             services.setdefault(name, nameless)
     return tuple(
         _row(
-            each,
-            copies.get(each.name, ()),
-            callers.get(each.name, ()),
-            lan.get(each.name, ()),
+            service,
+            copies.get(service.name, ()),
+            callers.get(service.name, ()),
+            lan.get(service.name, ()),
         )
-        for each in sorted(services.values(), key=lambda e: (e.deployment, e.workload))
+        for service in sorted(
+            services.values(), key=lambda e: (e.deployment, e.workload)
+        )
     )
 
 
 def _callers(deployments: Fleet) -> dict[str, set[str]]:
     """Return which workloads of other deployments may call each service."""
-    found: dict[str, set[str]] = {}
-    for of, deployment in deployments.items():
+    callers: dict[str, set[str]] = {}
+    for owner, deployment in deployments.items():
         for caller in deployment.workloads:
-            for each in policy.reached(deployments, of, caller.name):
-                if each.service.deployment != of:
-                    found.setdefault(each.service.name, set()).add(
-                        f"{of}/{caller.name}"
+            for each in policy.reached(deployments, owner, caller.name):
+                if each.service.deployment != owner:
+                    callers.setdefault(each.service.name, set()).add(
+                        f"{owner}/{caller.name}"
                     )
-    return found
+    return callers
 
 
 def _row(
@@ -96,28 +101,28 @@ def _row(
     )
 
 
-def is_meant(row: ServiceRow, word: str) -> bool:
-    """Return whether somebody calls a service so: by its name, or by its address."""
-    return word in {"", *row.service.split("/"), row.service, row.address}
+def is_meant(row: ServiceRow, name: str) -> bool:
+    """Return whether ``name`` is a service's name, part of it, or its address."""
+    return name in {"", *row.service.split("/"), row.service, row.address}
 
 
-def missing(deployments: Fleet, word: str) -> str:
-    """Return why no service is called ``word``, and what to do."""
+def missing(deployments: Fleet, query: str) -> str:
+    """Return the error for an unknown service name, with a hint."""
     known = {
-        word
+        query
         for name, deployment in deployments.items()
         for each in deployment.workloads
-        for word in (name, each.name, f"{name}/{each.name}")
+        for query in (name, each.name, f"{name}/{each.name}")
     }
-    if word in known:
-        return f"cannot find a service of {word}: {ADVICE}"
-    near = nearest(word, sorted(known))
-    meant = f"did you mean {near}?" if near else "see `edgectl net`"
-    return f"cannot find a service {word!r}; {meant}"
+    if query in known:
+        return f"cannot find a service of {query}: {ADVICE}"
+    near = nearest(query, sorted(known))
+    hint = f"did you mean {near}?" if near else "see `edgectl net`"
+    return f"cannot find a service {query!r}; {hint}"
 
 
-def table(found: Iterable[ServiceRow], *, is_wide: bool = False) -> str:
-    """Return `edgectl net` for people; the wide one names devices, and every caller."""
+def table(services: Iterable[ServiceRow], *, is_wide: bool = False) -> str:
+    """Format the table of `edgectl net`; wide output adds devices and all callers."""
     titles = ("SERVICE", "ADDRESS", "PORTS", "HEALTHY", "CALLERS")
     lines = (
         (
@@ -125,22 +130,22 @@ def table(found: Iterable[ServiceRow], *, is_wide: bool = False) -> str:
             row.address,
             ", ".join(row.ports),
             f"{row.healthy}/{row.replicas}",
-            "; ".join(_who(row, len(row.callers) if is_wide else FEW)),
+            "; ".join(_caller_texts(row, len(row.callers) if is_wide else FEW)),
             *((", ".join(row.nodes),) if is_wide else ()),
         )
-        for row in found
+        for row in services
     )
     return tables.table((*titles, *(("NODES",) if is_wide else ())), lines)
 
 
-def _who(row: ServiceRow, most: int) -> Iterator[str]:
+def _caller_texts(row: ServiceRow, limit: int) -> Iterator[str]:
     if row.callers:
-        yield few(map(_spoken, row.callers), most)
+        yield few(map(_format_caller, row.callers), limit)
     if row.lan:
         yield f"the LAN on {few(row.lan)}"
 
 
-def _spoken(caller: str) -> str:
-    """Return a caller as people say it."""
+def _format_caller(caller: str) -> str:
+    """Format a caller: ``shop/*`` becomes ``all of shop``."""
     whole = caller.removesuffix(ALL)
     return caller if whole == caller else f"all of {whole}"

@@ -1,4 +1,4 @@
-"""The way from one workload to another: each thing that has to be so, one by one."""
+"""Checks, step by step, whether one workload can call another (`edgectl net why`)."""
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 
@@ -18,32 +18,32 @@ Rows = Sequence[ReplicaRow]
 
 
 def ends(deployments: Fleet, caller: str, service: str) -> tuple[str, str]:
-    """Return both workloads by their whole names: ``reports/daily``, ``shop/db``.
+    """Return the full names of caller and service: ``reports/daily``, ``shop/db``.
 
-    The service may be called what the caller calls it. Raises where a name stands for
-    nothing, or for several.
+    The service may be given by the short name that the caller uses. Raises if a name is
+    unknown or ambiguous.
     """
     known = {
         f"{name}/{each.name}": each
         for name, deployment in sorted(deployments.items())
         for each in deployment.workloads
     }
-    calling = _named(known, caller)
-    of = deployment_of(calling)
-    short = policy.short_names(of, deployments[of].workloads, known[calling])
-    return calling, _named(known, short.get(service, service))
+    calling = _resolve(known, caller)
+    owner = deployment_of(calling)
+    short = policy.short_names(owner, deployments[owner].workloads, known[calling])
+    return calling, _resolve(known, short.get(service, service))
 
 
-def _named(known: Mapping[str, Workload], word: str) -> str:
-    found = [name for name, each in known.items() if word in {name, each.name}]
-    if len(found) == 1:
-        return found[0]
-    if found:
-        unclear = f"cannot choose: {word!r} stands for {few(found)}"
+def _resolve(known: Mapping[str, Workload], query: str) -> str:
+    matches = [name for name, each in known.items() if query in {name, each.name}]
+    if len(matches) == 1:
+        return matches[0]
+    if matches:
+        unclear = f"cannot choose: {query!r} matches {few(matches)}"
         raise Ended(Exit.USAGE, f"{unclear}; name one of them")
-    near = nearest(word, [*known, *(each.name for each in known.values())])
-    meant = f"did you mean {near}?" if near else "see `edgectl get deployments`"
-    raise not_found(f"cannot find a workload {word!r}; {meant}")
+    near = nearest(query, [*known, *(each.name for each in known.values())])
+    hint = f"did you mean {near}?" if near else "see `edgectl get deployments`"
+    raise not_found(f"cannot find a workload {query!r}; {hint}")
 
 
 def examine(
@@ -52,69 +52,72 @@ def examine(
     nodes: Iterable[NodeRow],
     between: tuple[str, str],
 ) -> tuple[Finding, ...]:
-    """Return what is in the way of a call, or that nothing is that the hub knows of.
+    """Return a finding for each condition of a call that the hub's data can check.
 
-    ``between`` are caller and service by their whole names, as `ends` returns them.
+    ``between`` holds the full names of caller and service (`resolve_endpoints`).
     """
     caller, service = between
-    its, _, name = service.partition("/")
-    is_open = (its, name) in policy.open_to_fleet(deployments)
+    owner, _, name = service.partition("/")
+    is_open = (owner, name) in policy.open_to_fleet(deployments)
     copies, devices = tuple(replicas), tuple(nodes)
     calling = [row for row in copies if row.node and _workload(row) == caller]
     called = [row for row in copies if _workload(row) == service]
     return (
-        *_rule(deployments, caller, service),
-        _service(deployments, service, called),
-        _caller(caller, calling),
-        *_reach(calling, called, devices, is_open=is_open),
-        *_firewalls(devices, {row.node for row in (*calling, *called)}),
+        *_check_policy(deployments, caller, service),
+        _check_service(deployments, service, called),
+        _check_caller(caller, calling),
+        *_check_reach(calling, called, devices, is_open=is_open),
+        *_check_firewalls(devices, {row.node for row in (*calling, *called)}),
     )
 
 
-def _rule(deployments: Fleet, caller: str, service: str) -> Iterator[Finding]:
-    """Yield what manifests say, and under which names the caller knows the service."""
+def _check_policy(deployments: Fleet, caller: str, service: str) -> Iterator[Finding]:
+    """Yield the network policy result, and the names the caller has for the service."""
     if why := reasons.closed(deployments, caller, service):
-        yield problem("rule", why, "edgectl deploy, once the manifest says so")
+        yield problem("rule", why, "allow it in the manifest, then edgectl deploy")
         return
     yield fine("rule", reasons.opened(caller, service))
-    of, _, workload = caller.partition("/")
-    reached = policy.reached(deployments, of, workload)
-    found = [each for each in reached if each.service.name == service]
-    names = " and ".join(each.name for each in found)
-    ports = few(map(difference.serve, found[0].service.serves))
-    step = f"`edgectl exec {caller} -- cat /etc/hosts` shows them there"
-    yield fine("names", f"{names}: {found[0].address}, port {ports}", step)
+    owner, _, workload = caller.partition("/")
+    reached = policy.reached(deployments, owner, workload)
+    matches = [each for each in reached if each.service.name == service]
+    names = " and ".join(each.name for each in matches)
+    ports = few(map(difference.serve, matches[0].service.serves))
+    advice = f"`edgectl exec {caller} -- cat /etc/hosts` shows them there"
+    yield fine("names", f"{names}: {matches[0].address}, port {ports}", advice)
 
 
-def _service(deployments: Fleet, service: str, called: Rows) -> Finding:
+def _check_service(deployments: Fleet, service: str, called: Rows) -> Finding:
     healthy = [row for row in called if row.healthy]
     if not healthy:
         why = next((f": {row.reason}" for row in called if row.reason), "")
         text = f"{service} has no healthy replica{why}"
         return problem("service", text, f"edgectl why {service}")
-    ill = [row for row in called if not row.healthy]
-    others = f", not healthy: {_places(ill)}" if ill else ""
-    its, _, name = service.partition("/")
-    workloads = deployments[its].workloads
+    unhealthy = [row for row in called if not row.healthy]
+    others = f", not healthy: {_format_locations(unhealthy)}" if unhealthy else ""
+    owner, _, name = service.partition("/")
+    workloads = deployments[owner].workloads
     is_probed = any(each.health for each in workloads if each.name == name)
-    step = f"it has no health check: `edgectl logs {service}` may say if it listens"
-    text = f"healthy: {_places(healthy)}{others}"
-    return fine("service", text, "" if is_probed else step)
+    advice = (
+        f"it has no health check: see `edgectl logs {service}` for whether it listens"
+    )
+    text = f"healthy: {_format_locations(healthy)}{others}"
+    return fine("service", text, "" if is_probed else advice)
 
 
-def _caller(caller: str, calling: Rows) -> Finding:
+def _check_caller(caller: str, calling: Rows) -> Finding:
     if calling:
-        return fine("caller", f"runs: {_places(calling)}")
-    return problem("caller", f"{caller} runs on no device", f"edgectl why {caller}")
+        return fine("caller", f"runs: {_format_locations(calling)}")
+    return problem("caller", f"{caller} is not running", f"edgectl why {caller}")
 
 
-def _reach(
+def _check_reach(
     calling: Rows, called: Rows, nodes: Iterable[NodeRow], *, is_open: bool
 ) -> Iterator[Finding]:
-    """Yield which callers are too far away: names lead to replicas of their site.
+    """Yield a finding for callers with no healthy replica in reach.
 
-    Of others only where it ``is_open`` to them; and while a device of a site is too old
-    for that, to those on the caller's own device.
+    A service name resolves to replicas at the caller's site, and at other sites only if
+    the service ``is_open``. While any device of a site is too old for that, it resolves
+    only on the caller's own device.
     """
     since = schemas.SINCE[schemas.NUMBERED]
     old = {row.site for row in nodes if 0 < row.schema < since}
@@ -123,33 +126,35 @@ def _reach(
     far = [row for row in calling if _area(row, old) not in near]
     if not healthy or not far:
         return
-    held_up = {row.site for row in far} & {row.site for row in healthy}
-    if is_open and not held_up:
+    blocked_sites = {row.site for row in far} & {row.site for row in healthy}
+    if is_open and not blocked_sites:
         return
-    step = 'open it to other sites (`reach = "fleet"`), or run both at one'
-    if held_up:
-        step = f"upgrade edge-node on every device of site {min(held_up)}"
-    text = f"no healthy replica within reach: {_places(far)}"
-    say = problem if len(far) == len(calling) else warning
-    yield say("reach", text, step)
+    advice = 'open it to other sites (`reach = "fleet"`), or run both at one site'
+    if blocked_sites:
+        advice = f"upgrade edge-node on every device of site {min(blocked_sites)}"
+    text = f"no healthy replica within reach: {_format_locations(far)}"
+    finding = problem if len(far) == len(calling) else warning
+    yield finding("reach", text, advice)
 
 
 def _area(row: ReplicaRow, old: set[str]) -> tuple[str, str]:
     return row.site, row.node if row.site in old else ""
 
 
-def _firewalls(nodes: Iterable[NodeRow], concerned: set[str]) -> Iterator[Finding]:
+def _check_firewalls(
+    nodes: Iterable[NodeRow], concerned: set[str]
+) -> Iterator[Finding]:
     for row in nodes:
         if row.firewall and row.name in concerned:
             text = f"{row.name}: {firewalls.told(row.firewall)}"
-            # What comes by a service's name passes firewalld; calls to the LAN do not.
-            say = warning if row.firewall == firewalls.FIREWALLD else problem
-            yield say("firewall", text, f"on it: {firewalls.cure(row.firewall)}")
+            # Calls to a service name pass firewalld; calls to the LAN do not.
+            finding = warning if row.firewall == firewalls.FIREWALLD else problem
+            yield finding("firewall", text, f"on it: {firewalls.cure(row.firewall)}")
 
 
 def _workload(row: ReplicaRow) -> str:
     return f"{row.deployment}/{row.workload}"
 
 
-def _places(rows: Rows) -> str:
+def _format_locations(rows: Rows) -> str:
     return few(f"{row.replica} on {row.node or 'no device'}" for row in rows)

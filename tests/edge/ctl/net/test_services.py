@@ -62,7 +62,7 @@ def test_a_service_is_found_by_whatever_people_have_of_it():
 def test_a_name_without_a_service_is_answered_with_what_to_do():
     """It may be a slip, or a workload that serves nothing."""
     assert services.missing(BOTH, "shop/bd").endswith("did you mean shop/db?")
-    assert "has `serves = [ … ]`" in services.missing(BOTH, "reports")
+    assert "add `serves = [ … ]`" in services.missing(BOTH, "reports")
 
 
 def test_a_function_is_told_with_its_ports_of_the_lan():

@@ -120,7 +120,7 @@ def test_a_service_may_be_called_what_the_caller_calls_it():
     [
         ("reports/dayly", Exit.NOT_FOUND, "did you mean reports/daily?"),
         ("dayly", Exit.NOT_FOUND, "did you mean daily?"),
-        ("web", Exit.USAGE, "'web' stands for reports/web, shop/web"),
+        ("web", Exit.USAGE, "'web' matches reports/web, shop/web"),
     ],
 )
 def test_a_name_that_is_not_clear_is_answered_with_what_to_type(caller, code, said):
