@@ -1,4 +1,4 @@
-"""Open this to change how `edgectl` reaches into devices.
+"""Remote calls from `edgectl` to devices: exec, cp, port-forward and volumes.
 
-`calling.call(fleet, device, name, body)` returns a stream of bytes with the device.
+`call_client.call(fleet, device, name, body)` returns a byte stream to the device.
 """

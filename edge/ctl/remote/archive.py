@@ -1,7 +1,7 @@
-"""Files and folders of this machine as a tar stream, and back.
+"""Packs local files into a tar stream and unpacks one, for `edgectl cp`.
 
-What comes from a container is a stranger's: it lands below one name, never through a
-link, and each file gets its name once it is whole.
+An archive from a container is untrusted: it is extracted below one path, never through
+a symlink, and each file is renamed into place only when it is complete.
 """
 
 import os
@@ -18,11 +18,11 @@ from edge.errors import ConfigError, WireError
 
 BLOCK = 16 * 1024
 ROOT = "…"
-"""Stands for a folder that came without a name."""
+"""A placeholder for an archive's top folder if it has no name."""
 
 
 class Pieces(Protocol):
-    """The stream of a call."""
+    """The byte stream of a remote call."""
 
     def send(self, content: bytes) -> None:
         """Send bytes."""
@@ -32,54 +32,54 @@ class Pieces(Protocol):
 
 
 class Pipe:
-    """A stream as the file that `tarfile` writes to, or reads from."""
+    """Adapts a call's stream to the file object that `tarfile` needs."""
 
-    def __init__(self, pieces: Pieces) -> None:
-        """Hold nothing yet."""
-        self._pieces = pieces
-        self._rest = b""
+    def __init__(self, stream: Pieces) -> None:
+        """Start with an empty buffer."""
+        self._stream = stream
+        self._buffer = b""
 
     def write(self, content: bytes) -> int:
-        """Send it."""
-        self._pieces.send(bytes(content))
+        """Send bytes and return their count."""
+        self._stream.send(bytes(content))
         return len(content)
 
     def read(self, size: int) -> bytes:
-        """Return so many bytes, fewer only at the end."""
-        parts, length = [self._rest], len(self._rest)
-        while length < size and (piece := self._pieces.take()) is not None:
+        """Return ``size`` bytes, or fewer at the end of the stream."""
+        parts, length = [self._buffer], len(self._buffer)
+        while length < size and (piece := self._stream.take()) is not None:
             parts.append(piece)
             length += len(piece)
         content = b"".join(parts)
-        self._rest = content[size:]
+        self._buffer = content[size:]
         return content[:size]
 
 
-def pack(source: Path, name: str, pieces: Pieces) -> None:
-    """Send a file or folder under a name; links inside of it stay links."""
-    place = source.resolve()
-    if not place.exists():
+def pack(source: Path, name: str, stream: Pieces) -> None:
+    """Send a file or folder under ``name``; symlinks inside it stay symlinks."""
+    resolved = source.resolve()
+    if not resolved.exists():
         raise ConfigError(f"cannot copy {source}: there is no such file")
     try:
         with tarfile.open(
-            fileobj=cast("IO[bytes]", Pipe(pieces)),
+            fileobj=cast("IO[bytes]", Pipe(stream)),
             mode="w|",
             format=tarfile.PAX_FORMAT,
             bufsize=BLOCK,
         ) as archive:
-            archive.add(place, name, filter=_plain)
+            archive.add(resolved, name, filter=_strip_owner)
     except OSError as error:
         problem = f"cannot copy {error.filename or source}: {error.strerror or error}"
         raise ConfigError(problem) from error
 
 
-def unpack(pieces: Pieces, target: Path) -> Iterator[str]:
-    """Write what comes to ``target``, and yield what had to be left out."""
+def unpack(stream: Pieces, target: Path) -> Iterator[str]:
+    """Extract the stream to ``target``; yield a message for each skipped entry."""
     try:
         with tarfile.open(
-            fileobj=cast("IO[bytes]", Pipe(pieces)), mode="r|", bufsize=BLOCK
+            fileobj=cast("IO[bytes]", Pipe(stream)), mode="r|", bufsize=BLOCK
         ) as archive:
-            for member in _named(archive):
+            for member in _rooted_members(archive):
                 yield from _write(archive, member, target)
     except tarfile.TarError as error:
         raise WireError(f"cannot read what the device sends: {error}") from error
@@ -88,8 +88,8 @@ def unpack(pieces: Pieces, target: Path) -> Iterator[str]:
         raise ConfigError(problem) from error
 
 
-def _named(archive: tarfile.TarFile) -> Iterator[TarInfo]:
-    """Yield all below one name: Podman gives none to the root of what is mounted."""
+def _rooted_members(archive: tarfile.TarFile) -> Iterator[TarInfo]:
+    """Yield entries below one top folder; Podman gives a mount's root no name."""
     is_bare = None
     for member in archive:
         if is_bare is None:
@@ -101,8 +101,8 @@ def _named(archive: tarfile.TarFile) -> Iterator[TarInfo]:
         yield member
 
 
-def _plain(member: TarInfo) -> TarInfo | None:
-    """Return a file without its owner here, None for a socket or a device."""
+def _strip_owner(member: TarInfo) -> TarInfo | None:
+    """Return an entry without its local owner, or None for a socket or device file."""
     if not (member.isreg() or member.isdir() or member.issym() or member.islnk()):
         return None
     member.uid = member.gid = 0
@@ -111,42 +111,42 @@ def _plain(member: TarInfo) -> TarInfo | None:
 
 
 def _write(archive: tarfile.TarFile, member: TarInfo, target: Path) -> Iterator[str]:
-    place = _below(target, member.name)
+    path = _safe_path(target, member.name)
     if member.isdir():
-        # A database refuses folders that others may read, when it gets them back.
-        place.mkdir(member.mode & 0o777 | 0o700, exist_ok=True)
+        # Keep the mode: a database rejects restored folders that others can read.
+        path.mkdir(member.mode & 0o777 | 0o700, exist_ok=True)
     elif member.isreg():
         content = archive.extractfile(member)
         assert content is not None  # noqa: S101 - a regular file has some
-        _put(content, place, member.mode)
+        _write_atomically(content, path, member.mode)
     elif member.islnk():
-        source = _below(target, member.linkname)
+        source = _safe_path(target, member.linkname)
         if source.is_symlink() or not source.is_file():
-            yield f"{member.name}: it is a hard link, and not to a file of the copy"
+            yield f"{member.name}: it is a hard link to something outside the copy"
             return
         with os.fdopen(os.open(source, os.O_RDONLY | os.O_NOFOLLOW), "rb") as content:
-            _put(content, place, member.mode)
-    elif member.issym() and _stays(member.linkname, place.relative_to(target)):
-        place.unlink(missing_ok=True)
-        place.symlink_to(member.linkname)
+            _write_atomically(content, path, member.mode)
+    elif member.issym() and _stays_inside(member.linkname, path.relative_to(target)):
+        path.unlink(missing_ok=True)
+        path.symlink_to(member.linkname)
     else:
-        what = "it is a link that leads out of the copy, or could"
-        yield f"{member.name}: {what if member.issym() else 'it is no file'}"
+        what = "it is a symlink that may point outside the copy"
+        yield f"{member.name}: {what if member.issym() else 'not a regular file'}"
 
 
-def _below(target: Path, name: str) -> Path:
-    """Return where a name of the archive is; raise unless no link is on the way."""
+def _safe_path(target: Path, name: str) -> Path:
+    """Return the local path of an entry; raise if it escapes or crosses a symlink."""
     first, *rest = posixpath.normpath(name.strip("/")).split("/")
     if ".." in {first, *rest}:
-        raise WireError(f"cannot write {name!r}: it leads out of the copy")
-    place = target.joinpath(*rest)
-    way = [each for each in place.parents if each.is_relative_to(target)]
-    if any(each.is_symlink() for each in way):
-        raise WireError(f"cannot write {name!r}: a link is on the way")
-    return place
+        raise WireError(f"cannot write {name!r}: it is outside the target")
+    path = target.joinpath(*rest)
+    parents = [each for each in path.parents if each.is_relative_to(target)]
+    if any(each.is_symlink() for each in parents):
+        raise WireError(f"cannot write {name!r}: its path contains a symlink")
+    return path
 
 
-def _stays(destination: str, link: Path) -> bool:
+def _stays_inside(destination: str, link: Path) -> bool:
     """Return whether a symlink at ``link``, relative to the copy, stays inside it.
 
     ``..`` is safe only at the start, where it climbs real folders. After a name it
@@ -161,16 +161,16 @@ def _stays(destination: str, link: Path) -> bool:
     )
 
 
-def _put(content: IO[bytes], place: Path, mode: int) -> None:
-    """Write a file that has its name only when all of it is on the disk."""
-    descriptor, name = tempfile.mkstemp(prefix=".tutti-cp-", dir=place.parent)
+def _write_atomically(content: IO[bytes], path: Path, mode: int) -> None:
+    """Write a temporary file, sync it and rename it into place."""
+    descriptor, name = tempfile.mkstemp(prefix=".tutti-cp-", dir=path.parent)
     try:
         with os.fdopen(descriptor, "wb") as file:
             shutil.copyfileobj(content, file)
             os.fchmod(file.fileno(), mode & 0o777)
             file.flush()
             os.fsync(file.fileno())
-        Path(name).replace(place)
+        Path(name).replace(path)
     except BaseException:
         Path(name).unlink()
         raise

@@ -1,7 +1,7 @@
-"""Calls a device: finds its keys, greets it, signs the command.
+"""Opens a remote call: finds the device's keys, handshakes and signs the command.
 
-The keys come from its own member document, which an operator's token vouches for; the
-hub can neither answer in its place nor read along.
+The keys come from the device's member document, which an operator's token vouches for.
+The hub can therefore neither impersonate the device nor read the call.
 """
 
 import os
@@ -20,62 +20,62 @@ from edge.remote.greeting import KEY_BYTES, FreshKey
 from edge.remote.line import Line
 
 ANSWERS_WITHIN = 15.0
-"""Seconds for a device to introduce itself; one on a phone's line needs about one."""
+"""Seconds for a device to answer the handshake; a mobile link needs about one."""
 
 
-def call(opened: Fleet, node: str, name: str, body: Value) -> Stream:
-    """Return the stream of a call that a device obeys; raise if it cannot be made.
+def call(fleet: Fleet, node: str, name: str, body: Value) -> Stream:
+    """Open a remote call and return its stream; raise if that fails.
 
-    ``name`` is a row of `node.remote.handlers`, ``body`` its shape of
-    `edge.remote.bodies`. Several calls may go on at a time, each in a thread.
+    ``name`` is a key in `node.remote.handlers`, and ``body`` its type from
+    `edge.remote.bodies`. Several calls may run at once, each in its own thread.
     """
-    member = device(opened, node)
-    number, fresh = os.urandom(frames.ID_BYTES), FreshKey(os.urandom(KEY_BYTES))
-    wire = Wire(node, number, out=opened.another_hub(), back=opened.another_hub())
-    wire.say(frames.GREETING, greeting.greet(fresh))
-    answer = _introduction(wire)
-    theirs = greeting.introduced(number, fresh, answer, member.keys.sign)
+    member = device(fleet, node)
+    call_id, ephemeral = os.urandom(frames.ID_BYTES), FreshKey(os.urandom(KEY_BYTES))
+    wire = Wire(node, call_id, out=fleet.another_hub(), back=fleet.another_hub())
+    wire.say(frames.GREETING, greeting.greet(ephemeral))
+    answer = _await_handshake(wire)
+    device_key = greeting.introduced(call_id, ephemeral, answer, member.keys.sign)
     command = Command(
-        fleet=opened.context.fleet,
+        fleet=fleet.context.fleet,
         device=member.device,
-        nonce=theirs,
-        key=fresh.public,
+        nonce=device_key,
+        key=ephemeral.public,
         call=name,
-        issued_at=opened.now(),
+        issued_at=fleet.now(),
         body=msgspec.json.encode(body).decode(),
     )
-    sealed = Line(key=fresh.agree(theirs), is_device=False)
-    wire.say(frames.SEALED, sealed.seal(opened.sign(command)))
+    sealed = Line(key=ephemeral.agree(device_key), is_device=False)
+    wire.say(frames.SEALED, sealed.seal(fleet.sign(command)))
     return Stream(sealed, wire)
 
 
-def replicas(opened: Fleet, text: str) -> tuple[ReplicaRow, ...]:
-    """Return the replicas among which a name may be: a large fleet has many."""
-    return opened.hub.replicas(text.partition("/")[0]) or opened.hub.replicas()
+def replicas(fleet: Fleet, text: str) -> tuple[ReplicaRow, ...]:
+    """Return the replicas that a name may refer to; fetch all only if necessary."""
+    return fleet.hub.replicas(text.partition("/")[0]) or fleet.hub.replicas()
 
 
-def device(opened: Fleet, node: str) -> Member:
-    """Return who a device says it is, as far as operators vouch for it."""
-    if opened.ledger.member_named(node) is None:
-        known = opened.ledger.names.get(node)
+def device(fleet: Fleet, node: str) -> Member:
+    """Return a device's verified member document; raise if unknown or revoked."""
+    if fleet.ledger.member_named(node) is None:
+        known = fleet.ledger.names.get(node)
         if known is None:
-            opened.fetch(*DEVICES)
+            fleet.fetch(*DEVICES)
         else:
-            opened.fetch("voucher/", "revocation", f"member/{known}")
-        opened.warn()
-    found = opened.ledger.member_named(node)
-    if found is None:
+            fleet.fetch("voucher/", "revocation", f"member/{known}")
+        fleet.warn()
+    enrolled = fleet.ledger.member_named(node)
+    if enrolled is None:
         raise not_found(f"cannot find a device {node!r}; see `edgectl get nodes`")
-    if opened.ledger.is_revoked(found.member.device):
+    if fleet.ledger.is_revoked(enrolled.member.device):
         raise Ended(Exit.NOT_ALLOWED, f"cannot call {node}: it was revoked")
-    return found.member
+    return enrolled.member
 
 
-def _introduction(wire: Wire) -> bytes:
-    ends_at = time.monotonic() + ANSWERS_WITHIN
-    while (left := ends_at - time.monotonic()) > 0:
+def _await_handshake(wire: Wire) -> bytes:
+    deadline = time.monotonic() + ANSWERS_WITHIN
+    while (left := deadline - time.monotonic()) > 0:
         for frame in wire.hear(left):
             if frame.kind == frames.INTRODUCTION:
                 return frame.content
-    problem = f"cannot reach into {wire.node}: it does not answer"
+    problem = f"cannot connect to {wire.node}: it does not answer"
     raise Ended(Exit.TIMED_OUT, f"{problem}; see `edgectl describe node {wire.node}`")

@@ -1,4 +1,4 @@
-"""This machine's terminal, for a program that runs on a device."""
+"""Connects the local terminal to a program that runs on a device."""
 
 import codecs
 import os
@@ -30,18 +30,18 @@ class OutputSanitizer:
     """
 
     def __init__(self) -> None:
-        """Begin between two characters."""
+        """Start with no partial character."""
         self._decoder = codecs.getincrementaldecoder("utf-8")("replace")
 
     def clean(self, content: bytes) -> bytes:
-        """Return the next part; a character that is cut waits for its rest."""
-        return self._marked(self._decoder.decode(content))
+        """Return the sanitised chunk; a split character waits for the next chunk."""
+        return self._replace_controls(self._decoder.decode(content))
 
     def rest(self) -> bytes:
-        """Return what is left at the end."""
-        return self._marked(self._decoder.decode(b"", final=True))
+        """Return the buffered remainder at the end of the stream."""
+        return self._replace_controls(self._decoder.decode(b"", final=True))
 
-    def _marked(self, text: str) -> bytes:
+    def _replace_controls(self, text: str) -> bytes:
         text = text.replace("\r\n", "\n")
         shown = (
             e if e.isprintable() or e in ALLOWED_CONTROLS else INSTEAD for e in text
@@ -50,7 +50,7 @@ class OutputSanitizer:
 
 
 def size() -> Size:
-    """Return how large the terminal is, whatever ``COLUMNS`` says of another one."""
+    """Return the terminal's actual size, ignoring ``COLUMNS``."""
     try:
         columns, rows = os.get_terminal_size(sys.stdin.fileno())
     except OSError:
@@ -60,21 +60,21 @@ def size() -> Size:
 
 @contextmanager
 def raw() -> Iterator[None]:
-    """Pass every key on as it is typed, Ctrl-C too; afterwards all is as before."""
+    """Put the terminal in raw mode for a block, so that Ctrl-C is forwarded too."""
     descriptor = sys.stdin.fileno()
     before = termios.tcgetattr(descriptor)
     try:
-        tty.setraw(descriptor, termios.TCSADRAIN)  # what was typed ahead stays
+        tty.setraw(descriptor, termios.TCSADRAIN)  # keeps input that was typed ahead
         yield
     finally:
         termios.tcsetattr(descriptor, termios.TCSADRAIN, before)
 
 
 def feed(stream: Stream) -> None:
-    """Send what is typed or piped in, from a thread of its own, until it ends."""
+    """Send stdin to the device from a separate thread, until end of file."""
 
     def read() -> None:
-        with suppress(EdgeError):  # who takes the output hears of it
+        with suppress(EdgeError):  # the thread that reads the output reports it
             while content := os.read(sys.stdin.fileno(), READ):
                 stream.send(terminal.INPUT + content)
             stream.finish()
@@ -83,28 +83,28 @@ def feed(stream: Stream) -> None:
 
 
 def follow_size(stream: Stream) -> None:
-    """Tell the program when the window is drawn larger or smaller."""
+    """Send the new terminal size to the device whenever the window is resized."""
 
-    def tell(_number: int, _frame: object) -> None:
-        # Not from here: a signal may come while a part is being sealed.
+    def on_resize(_number: int, _frame: object) -> None:
+        # Use a thread: the signal may arrive while a frame is being encrypted.
         threading.Thread(target=send, name="size", daemon=True).start()
 
     def send() -> None:
         with suppress(EdgeError):
             stream.send(terminal.resized(size()))
 
-    signal.signal(signal.SIGWINCH, tell)
+    signal.signal(signal.SIGWINCH, on_resize)
 
 
 def show(stream: Stream, *, is_raw: bool) -> int:
-    """Write what the program says until it ends; return its exit code.
+    """Print the remote program's output until it exits; return its exit code.
 
-    At a terminal that it does not own, without what would act on it.
+    Control characters are replaced on a terminal, unless ``is_raw``.
     """
-    places = {terminal.OUTPUT: sys.stdout.buffer, terminal.ERRORS: sys.stderr.buffer}
-    cleaners = {
+    outputs = {terminal.OUTPUT: sys.stdout.buffer, terminal.ERRORS: sys.stderr.buffer}
+    sanitizers = {
         kind: OutputSanitizer()
-        for kind, place in places.items()
+        for kind, place in outputs.items()
         if place.isatty() and not is_raw
     }
     code = 0
@@ -112,20 +112,20 @@ def show(stream: Stream, *, is_raw: bool) -> int:
         kind, content = piece[:1], piece[1:]
         if kind == terminal.ENDED:
             code = terminal.exit_code(content)
-        elif kind in places:
-            cleaner = cleaners.get(kind)
-            _write(places[kind], cleaner.clean(content) if cleaner else content)
-    for kind, cleaner in cleaners.items():
-        _write(places[kind], cleaner.rest())
+        elif kind in outputs:
+            sanitizer = sanitizers.get(kind)
+            _write(outputs[kind], sanitizer.clean(content) if sanitizer else content)
+    for kind, sanitizer in sanitizers.items():
+        _write(outputs[kind], sanitizer.rest())
     return code
 
 
-def _write(place: BinaryIO, content: bytes) -> None:
+def _write(output: BinaryIO, content: bytes) -> None:
     try:
-        place.write(content)
-        place.flush()
+        output.write(content)
+        output.flush()
     except BrokenPipeError:
         raise
     except OSError as error:
-        problem = f"cannot write what the program says: {error.strerror}"
+        problem = f"cannot write the program's output: {error.strerror}"
         raise StoreError(problem) from error

@@ -1,4 +1,4 @@
-"""Asks several devices how they are, a few at a time and not for long."""
+"""Sends one remote call to many devices, with limited concurrency and a timeout."""
 
 from collections.abc import Collection, Iterable, Mapping
 from concurrent.futures import Future, ThreadPoolExecutor, wait
@@ -14,83 +14,83 @@ from edge.model import MIB, Value
 from edge.remote.bodies import Describe
 
 DEVICES_MAX = 20
-"""Devices that are asked when nobody names any: a report that somebody can read."""
+"""Devices queried when none is named, to keep the report readable."""
 AT_ONCE = 5
 WITHIN = 60.0
-"""Seconds for all of them: the rest is then as good as unreachable."""
+"""Seconds for all devices together; the rest then count as unreachable."""
 EVENTS = 200
 SIZE_MAX = 2 * MIB
-"""Bytes of one answer: a device with a hundred containers tells a tenth of it."""
+"""Bytes; a device with a hundred containers sends about a tenth of it."""
 
 
 class Inquiry(Struct, frozen=True, kw_only=True):
-    """What devices told of themselves, and why others did not."""
+    """The devices' responses, and the error of each device that gave none."""
 
     told: Mapping[str, object]
     missing: Mapping[str, str]
 
 
 def chosen(rows: Iterable[NodeRow]) -> tuple[str, ...]:
-    """Return the devices to ask: who can be heard, and of those the unwell first."""
+    """Return the devices to query: online ones first, unhealthy before healthy."""
     known = [row for row in rows if row.state != "revoked"]
     known.sort(key=lambda row: (not row.reporting, row.state == "ready", row.name))
     return tuple(row.name for row in known)
 
 
-def ask(opened: Fleet, named: Collection[str]) -> Inquiry:
-    """Return what devices say of themselves: those that are named, or a few."""
-    missing: dict[str, str] = {}
-    names = tuple(named) or chosen(opened.hub.nodes())
+def ask(fleet: Fleet, named: Collection[str]) -> Inquiry:
+    """Return the self-description of the named devices, or of up to `DEVICES_MAX`."""
+    skipped: dict[str, str] = {}
+    names = tuple(named) or chosen(fleet.hub.nodes())
     if not named and (more := len(names) - DEVICES_MAX) > 0:
         names = names[:DEVICES_MAX]
-        missing["the others"] = f"{more} were not asked; name those you want to hear"
-    found = ask_each(opened, names, "describe", Describe(events=EVENTS), WITHIN)
-    return Inquiry(told=found.told, missing={**missing, **found.missing})
+        skipped["the others"] = f"{more} were not queried; name the ones you need"
+    result = ask_each(fleet, names, "describe", Describe(events=EVENTS), WITHIN)
+    return Inquiry(told=result.told, missing={**skipped, **result.missing})
 
 
 def ask_each(
-    opened: Fleet,
+    fleet: Fleet,
     names: Iterable[str],
     call: str,
     body: Value,
     within: float | None = None,
 ) -> Inquiry:
-    """Return the JSON with which devices answer a call; ``within`` is for them all."""
-    told: dict[str, object] = {}
-    missing: dict[str, str] = {}
-    # Threads ask neither a person for a passphrase nor the hub for keys of devices.
-    _ = opened.operator
+    """Return each device's JSON response; ``within`` is the timeout for all."""
+    responses: dict[str, object] = {}
+    errors: dict[str, str] = {}
+    # Threads must not prompt for a passphrase or fetch device keys from the hub.
+    _ = fleet.operator
     pool = ThreadPoolExecutor(AT_ONCE, "inquiry")
-    asked: dict[Future[object], str] = {}
+    futures: dict[Future[object], str] = {}
     for name in names:
         try:
-            calling.device(opened, name)
+            calling.device(fleet, name)
         except EdgeError as error:
-            missing[name] = str(error)
+            errors[name] = str(error)
         else:
-            asked[pool.submit(_answer, opened, name, call, body)] = name
-    done, late = wait(asked, within)
+            futures[pool.submit(_call_device, fleet, name, call, body)] = name
+    done, late = wait(futures, within)
     pool.shutdown(wait=False, cancel_futures=True)
-    missing |= {asked[each]: f"it did not answer in {within:g} s" for each in late}
-    for each in done:
-        name = asked[each]
+    errors |= {futures[future]: f"it did not answer in {within:g} s" for future in late}
+    for future in done:
+        name = futures[future]
         try:
-            told[name] = each.result()
+            responses[name] = future.result()
         except EdgeError as error:
-            missing[name] = str(error)
-    return Inquiry(told=dict(sorted(told.items())), missing=missing)
+            errors[name] = str(error)
+    return Inquiry(told=dict(sorted(responses.items())), missing=errors)
 
 
-def _answer(opened: Fleet, name: str, call: str, body: Value) -> object:
-    said = b""
+def _call_device(fleet: Fleet, name: str, call: str, body: Value) -> object:
+    response = b""
     try:
-        with calling.call(opened, name, call, body) as stream:
+        with calling.call(fleet, name, call, body) as stream:
             while (piece := stream.take(WITHIN)) is not None:
-                said += piece
-                if len(said) > SIZE_MAX:
-                    raise WireError(f"it told more than {SIZE_MAX // MIB} MiB")
-        return msgspec.json.decode(said)
+                response += piece
+                if len(response) > SIZE_MAX:
+                    raise WireError(f"the response exceeds {SIZE_MAX // MIB} MiB")
+        return msgspec.json.decode(response)
     except TimeoutError as error:
-        raise WireError(f"it said nothing more for {WITHIN:g} s") from error
+        raise WireError(f"the response stalled for {WITHIN:g} s") from error
     except (msgspec.MsgspecError, RecursionError) as error:
-        raise WireError(f"cannot read what it told: {error}") from error
+        raise WireError(f"cannot parse the response: {error}") from error

@@ -1,7 +1,7 @@
-"""The operator's end of a call's stream.
+"""The operator's end of a remote call's encrypted byte stream.
 
-One thread asks the hub for what comes, for as long as the call lasts; whoever sends or
-takes waits for it. Everything is sealed and opened here, on this machine.
+One thread polls the hub for incoming frames while the call lasts; senders and readers
+wait on it. All encryption and decryption happens on this machine.
 """
 
 import threading
@@ -19,18 +19,20 @@ from edge.remote.line import End, Line, Piece
 
 POLL = 20.0  # seconds of one long poll
 FIRST_ALIVE, ALIVE_EVERY = 5.0, 45.0
-"""Seconds between signs of life: a device ends a call after 150 s without any, and
-answers one of a call that it does not know."""
+"""Seconds between keepalives.
+
+A device ends a call after 150 s without one, and replies to one for an unknown call.
+"""
 GOODBYE_WITHIN = 2.0
-"""Seconds for the device to end a call that is ended here."""
+"""Seconds to wait for the device to confirm that the call is closed."""
 NOT_ALLOWED = frozenset({"out-of-scope", "not-authorised", "expired-key"})
 
 
 class Wire:
-    """The way of a call's frames through the hub: one connection out, one back."""
+    """Carries a call's frames through the hub, on one connection for each direction."""
 
     def __init__(self, node: str, call: bytes, out: Hub, back: Hub) -> None:
-        """``call`` is its number."""
+        """``call`` is the id of the call."""
         self.node = node
         self.call = call
         self._out, self._back = out, back
@@ -42,111 +44,118 @@ class Wire:
         try:
             self._out.say(self.node, [frames.encode(frame)])
         except RequestError as error:
-            raise _refused(self.node, error) from error
+            raise _call_error(self.node, error) from error
 
     def hear(self, wait: float) -> tuple[Frame, ...]:
-        """Return what came, or comes within ``wait`` seconds."""
+        """Return the incoming frames, waiting up to ``wait`` seconds for one."""
         try:
-            found = self._back.hear(self.node, self.call, self._after, wait)
+            inbound = self._back.hear(self.node, self.call, self._after, wait)
         except RequestError as error:
-            raise _refused(self.node, error) from error
-        self._after = found.last
-        return tuple(map(frames.decode, found.frames))
+            raise _call_error(self.node, error) from error
+        self._after = inbound.last
+        return tuple(map(frames.decode, inbound.frames))
 
 
 class Stream:
-    """What a command talks through; leaving its block hangs up."""
+    """A two-way byte stream to a device; leaving its ``with`` block closes it."""
 
     def __init__(self, sealed: Line, wire: Wire) -> None:
-        """Begin to listen."""
+        """Start the receiving thread."""
         self._line = sealed
         self._wire = wire
         self._pieces: deque[bytes] = deque()
         self._end: End | None = None
         self._failure: EdgeError | None = None
-        self._turn = threading.Lock()  # parts are numbered: they leave in that order
-        self._news = threading.Condition()  # taken after the turn, never before it
-        self._alive_at = time.monotonic() + FIRST_ALIVE
-        self._listening = threading.Thread(
-            target=self._listen, name="call", daemon=True
+        self._send_lock = (
+            threading.Lock()
+        )  # frames are numbered and must be sent in order
+        self._changed = (
+            threading.Condition()
+        )  # acquire after the send lock, never before
+        self._keepalive_at = time.monotonic() + FIRST_ALIVE
+        self._receiver = threading.Thread(
+            target=self._receive_loop, name="call", daemon=True
         )
-        self._listening.start()
+        self._receiver.start()
 
     def __enter__(self) -> Self:
         """Return itself."""
         return self
 
     def __exit__(self, *_: object) -> None:
-        """Hang up, unless the device did."""
+        """Close the call, unless the device already has."""
         self.close()
 
     @property
     def is_over(self) -> bool:
-        """Return whether nothing more will come."""
+        """Return whether the call has ended."""
         return self._end is not None or self._failure is not None
 
     def send(self, content: bytes) -> None:
         """Send bytes once the device has room for them; raise if the call is over."""
         for piece in line.pieces(content):
-            while not self._try(piece):
-                with self._news:
-                    self._news.wait_for(
+            while not self._try_send(piece):
+                with self._changed:
+                    self._changed.wait_for(
                         lambda each=piece: self.is_over or self._line.can_send(each)  # type: ignore[misc]
                     )
                 if self.is_over:
-                    self._check()
+                    self._raise_error()
                     return
 
     def take(self, within: float | None = None) -> bytes | None:
-        """Return the next piece, None when the device has ended well.
+        """Return the next chunk, or None after a clean end.
 
-        Raises what went wrong; `TimeoutError` when nothing came ``within`` seconds.
+        Raises the call's error, or `TimeoutError` if nothing arrives ``within``
+        seconds.
         """
-        with self._news:
-            is_news = self._news.wait_for(lambda: self._pieces or self.is_over, within)
-            if not is_news:
+        with self._changed:
+            is_ready = self._changed.wait_for(
+                lambda: self._pieces or self.is_over, within
+            )
+            if not is_ready:
                 raise TimeoutError
             piece = self._pieces.popleft() if self._pieces else None
         if piece is None:
-            self._check()
+            self._raise_error()
             return None
-        with self._turn:
-            with self._news:
-                told = self._line.taken(piece)
-            if told:
-                self._say(told)
+        with self._send_lock:
+            with self._changed:
+                credit = self._line.taken(piece)
+            if credit:
+                self._send_frame(credit)
         return piece
 
     def finish(self) -> None:
-        """Say that nothing more will be sent."""
-        with self._turn:
-            with self._news:
+        """Signal the end of input to the device."""
+        with self._send_lock:
+            with self._changed:
                 part = self._line.finish()
-            self._say(part)
+            self._send_frame(part)
 
     def close(self) -> None:
         """End the call here and on the device."""
         if not self.is_over:
-            with self._turn, suppress(EdgeError):  # the device finds out by itself
-                with self._news:
+            with self._send_lock, suppress(EdgeError):  # the device times out by itself
+                with self._changed:
                     part = self._line.end(End())
-                self._say(part)
-        self._listening.join(GOODBYE_WITHIN)
+                self._send_frame(part)
+        self._receiver.join(GOODBYE_WITHIN)
 
-    def _try(self, piece: bytes) -> bool:
-        with self._turn:
-            with self._news:
+    def _try_send(self, piece: bytes) -> bool:
+        with self._send_lock:
+            with self._changed:
                 if self.is_over or not self._line.can_send(piece):
                     return False
                 part = self._line.piece(piece)
-            self._say(part)
+            self._send_frame(part)
             return True
 
-    def _say(self, part: bytes) -> None:
+    def _send_frame(self, part: bytes) -> None:
         self._wire.say(frames.SEALED, part)
 
-    def _check(self) -> None:
-        """Raise what ended the call, if that was no good end."""
+    def _raise_error(self) -> None:
+        """Raise the error that ended the call, if there was one."""
         if self._failure is not None:
             raise self._failure
         if self._end is not None and self._end.reason:
@@ -154,49 +163,50 @@ class Stream:
             code = Exit.NOT_ALLOWED if is_refusal else Exit.FAILURE
             raise Ended(code, f"{self._wire.node}: {self._end.problem}")
 
-    def _listen(self) -> None:
-        """Take in what comes, until the end."""
+    def _receive_loop(self) -> None:
+        """Receive frames until the call ends."""
         try:
             while not self.is_over:
-                left = self._alive_at - time.monotonic()
+                left = self._keepalive_at - time.monotonic()
                 if left <= 0:
-                    self._stay()
+                    self._send_keepalive()
                 for frame in self._wire.hear(min(max(left, 0.0), POLL)):
-                    self._take_in(frame)
+                    self._handle_frame(frame)
         except EdgeError as error:
             self._failure = error
         finally:
-            with self._news:
-                if not self.is_over:  # Python shows what went wrong
-                    self._failure = WireError("cannot go on: a defect of edgectl")
-                self._news.notify_all()
+            with self._changed:
+                if not self.is_over:  # Python prints the traceback
+                    self._failure = WireError(
+                        "cannot continue: this is a bug in edgectl"
+                    )
+                self._changed.notify_all()
 
-    def _stay(self) -> None:
-        """Say that somebody is still here."""
-        self._alive_at = time.monotonic() + ALIVE_EVERY
-        with self._turn:
-            with self._news:
+    def _send_keepalive(self) -> None:
+        self._keepalive_at = time.monotonic() + ALIVE_EVERY
+        with self._send_lock:
+            with self._changed:
                 part = self._line.alive()
-            self._say(part)
+            self._send_frame(part)
 
-    def _take_in(self, frame: Frame) -> None:
+    def _handle_frame(self, frame: Frame) -> None:
         if frame.kind == frames.UNKNOWN:
-            problem = f"{self._wire.node} lost this call; try again"
+            problem = f"{self._wire.node} lost the connection; try again"
             self._failure = Ended(Exit.UNREACHABLE, problem)
         if frame.kind != frames.SEALED:
             return
-        with self._news:
-            heard = self._line.hear(frame.content)
-            if isinstance(heard, Piece):
-                self._pieces.append(heard.content)
-            elif isinstance(heard, End):
-                self._end = heard
-            self._news.notify_all()
+        with self._changed:
+            message = self._line.hear(frame.content)
+            if isinstance(message, Piece):
+                self._pieces.append(message.content)
+            elif isinstance(message, End):
+                self._end = message
+            self._changed.notify_all()
 
 
-def _refused(node: str, error: RequestError) -> EdgeError:
-    """Return what a refusal of the hub means for a call."""
+def _call_error(node: str, error: RequestError) -> EdgeError:
+    """Translate the hub's rejection of a frame into the error for the call."""
     if error.reason in {"not-connected", "no-call"}:
-        problem = str(error).removeprefix("cannot ask the hub: ")
-        return Ended(Exit.UNREACHABLE, f"cannot reach into {node}: {problem}")
+        problem = str(error).removeprefix("cannot query the hub: ")
+        return Ended(Exit.UNREACHABLE, f"cannot connect to {node}: {problem}")
     return error

@@ -1,4 +1,4 @@
-"""Which replicas a person means: ``web``, ``web/web``, ``web/web.2``, ``web.2``."""
+"""Resolves a name to replicas: ``web``, ``web/web``, ``web/web.2`` or ``web.2``."""
 
 from collections.abc import Iterable
 
@@ -11,36 +11,36 @@ Rows = tuple[ReplicaRow, ...]
 
 
 def matching(rows: Iterable[ReplicaRow], text: str) -> Rows:
-    """Return the replicas that a name stands for; raise if there are none.
+    """Return the replicas that a name refers to; raise if there are none.
 
-    The first reading that has any counts: a replica, a workload, a deployment.
+    The name is tried as a replica, a workload and a deployment; the first match wins.
     """
     placed = [each for each in rows if each.node]
-    for is_meant in (_is_replica, _is_whole_name, _is_deployment, _is_workload):
-        found = tuple(each for each in placed if is_meant(each, text))
-        if found:
-            return tuple(sorted(found, key=lambda each: names.slot_order(each.slot)))
+    for is_match in (_is_replica, _is_full_name, _is_deployment, _is_workload):
+        matches = tuple(each for each in placed if is_match(each, text))
+        if matches:
+            return tuple(sorted(matches, key=lambda each: names.slot_order(each.slot)))
     raise not_found(f"cannot find a replica {text!r} on any device; see `edgectl ps`")
 
 
 def one(rows: Iterable[ReplicaRow], text: str) -> ReplicaRow:
-    """Return the replica to talk to: one that works, if several do the same.
+    """Return the replica to connect to, preferring a healthy one.
 
-    Raises where a name stands for different workloads.
+    Raises if the name matches several workloads.
     """
-    found = matching(rows, text)
-    workloads = {f"{each.deployment}/{each.workload}": None for each in found}
+    matches = matching(rows, text)
+    workloads = {f"{each.deployment}/{each.workload}": None for each in matches}
     if len(workloads) > 1:
-        problem = f"cannot choose: {text!r} stands for {few(workloads)}"
+        problem = f"cannot choose: {text!r} matches {few(workloads)}"
         raise Ended(Exit.USAGE, f"{problem}; name one of them")
-    return max(found, key=lambda each: (each.healthy, each.state == "running"))
+    return max(matches, key=lambda each: (each.healthy, each.state == "running"))
 
 
 def _is_replica(row: ReplicaRow, text: str) -> bool:
     return text in {row.slot, names.replica_of(row.slot)}
 
 
-def _is_whole_name(row: ReplicaRow, text: str) -> bool:
+def _is_full_name(row: ReplicaRow, text: str) -> bool:
     return text == f"{row.deployment}/{row.workload}"
 
 

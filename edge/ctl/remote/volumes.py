@@ -1,4 +1,4 @@
-"""The volumes of a fleet: only devices know them, so each is asked."""
+"""Lists a fleet's volumes by querying each device, since only devices know them."""
 
 import re
 from collections.abc import Collection, Iterable, Mapping, Sequence
@@ -20,7 +20,7 @@ from edge.remote.bodies import KeptVolume, KeptVolumes, ListVolumes, OfVolume
 from edge.trust import Ledger, authority
 
 PREFIX = "volume/"
-"""Tells a volume from a workload, where both may stand."""
+"""Distinguishes a volume from a workload in an argument that accepts both."""
 LEFT_BEHIND = "left-behind"
 NAME = names.NAME.pattern
 SPELLING = re.compile(
@@ -29,7 +29,7 @@ SPELLING = re.compile(
 
 
 class VolumeRow(Struct, frozen=True, kw_only=True):
-    """A volume on one device; what `edgectl volumes -o json` prints of it."""
+    """A volume on one device: a row of `edgectl volumes -o json`."""
 
     deployment: str
     volume: str
@@ -40,79 +40,79 @@ class VolumeRow(Struct, frozen=True, kw_only=True):
     """``in-use``, ``unused``, ``left-behind``, or ``orphaned`` (no deployment)."""
     used_by: tuple[str, ...]
     scope: str
-    """Whose operators own it, beside those without a scope."""
+    """The operator scope that owns it, in addition to unscoped operators."""
 
     @property
     def name(self) -> str:
-        """Return what commands take for it."""
+        """Return the name that commands accept: ``DEPLOYMENT/VOLUME@NODE``."""
         return f"{self.deployment}/{self.volume}@{self.node}"
 
 
 class Stock(Struct, frozen=True, kw_only=True):
-    """What devices keep, and why that is not known of others."""
+    """The devices' volumes, and the error of each device that could not list them."""
 
     volumes: tuple[VolumeRow, ...]
     unheard: Mapping[str, str]
 
 
 def named(text: str) -> tuple[OfVolume, str]:
-    """Return volume and device of ``shop/data@n1``; the device may be left out."""
-    found = SPELLING.fullmatch(text)
-    if found is None:
-        problem = f"cannot tell which volume {text!r} is"
+    """Parse ``shop/data@n1`` into volume and device; the device is optional."""
+    match = SPELLING.fullmatch(text)
+    if match is None:
+        problem = f"cannot parse the volume name {text!r}"
         raise Ended(Exit.USAGE, f"{problem}: write DEPLOYMENT/VOLUME@NODE")
-    return OfVolume(deployment=found["of"], volume=found["volume"]), found["node"] or ""
+    return OfVolume(deployment=match["of"], volume=match["volume"]), match["node"] or ""
 
 
-def ask(opened: Fleet, nodes: Collection[str], *, has_sizes: bool) -> Stock:
-    """Return the volumes of these devices, or of all that the operator reaches."""
-    opened.sync_trust()
-    opened.fetch("deployment/")
-    opened.warn()
-    rows = [each for each in opened.hub.nodes() if each.state != "revoked"]
+def ask(fleet: Fleet, nodes: Collection[str], *, has_sizes: bool) -> Stock:
+    """Return the volumes of these devices, or of all in the operator's scope."""
+    fleet.sync_trust()
+    fleet.fetch("deployment/")
+    fleet.warn()
+    rows = [each for each in fleet.hub.nodes() if each.state != "revoked"]
     if unknown := sorted({*nodes} - {each.name for each in rows}):
         raise not_found(f"cannot find a device {few(unknown)}; see `edgectl get nodes`")
-    scope = opened.me.scope
+    scope = fleet.me.scope
     own = {e.name for e in rows if authority.covers_device(scope, e.site, e.labels)}
     if beyond := sorted({*nodes} - own):
-        raise Ended(Exit.NOT_ALLOWED, f"cannot ask {few(beyond)}: beyond your scope")
-    wanted = {*nodes} or own
-    away = wanted - {each.name for each in rows if each.reporting}
+        raise Ended(Exit.NOT_ALLOWED, f"cannot query {few(beyond)}: outside your scope")
+    selected = {*nodes} or own
+    offline = selected - {each.name for each in rows if each.reporting}
     body = ListVolumes(has_sizes=has_sizes)
-    heard = inquiry.ask_each(opened, sorted(wanted - away), "volumes", body)
-    listed = stock(heard, away, opened.ledger)
-    if all(each.state != "unused" for each in listed.volumes):
-        return listed
-    return with_left_behind(listed, rows, opened.hub.replicas(), opened.ledger)
+    result = inquiry.ask_each(fleet, sorted(selected - offline), "volumes", body)
+    listing = stock(result, offline, fleet.ledger)
+    if all(each.state != "unused" for each in listing.volumes):
+        return listing
+    return with_left_behind(listing, rows, fleet.hub.replicas(), fleet.ledger)
 
 
 def with_left_behind(
-    listed: Stock,
+    listing: Stock,
     nodes: Sequence[NodeRow],
     replicas: Sequence[ReplicaRow],
     ledger: Ledger,
 ) -> Stock:
-    """Return a listing in which data that a replica lost is not called ``unused``."""
-    left = {each.name for each in left_behind(listed, nodes, replicas, ledger)}
+    """Mark the unused volumes whose replica moved away as ``left-behind``."""
+    left = {each.name for each in left_behind(listing, nodes, replicas, ledger)}
     left.update(detached(ledger.deployments, device_rows.nodes(nodes, ledger)))
     rows = (
         replace(row, state=LEFT_BEHIND)
         if row.state == "unused" and row.name in left
         else row
-        for row in listed.volumes
+        for row in listing.volumes
     )
-    return replace(listed, volumes=tuple(rows))
+    return replace(listing, volumes=tuple(rows))
 
 
 def left_behind(
-    listed: Stock,
+    listing: Stock,
     nodes: Iterable[NodeRow],
     replicas: Iterable[ReplicaRow],
     ledger: Ledger,
 ) -> tuple[LeftBehind, ...]:
     """Return the volumes whose replica moved; older devices only list their volumes."""
     by_node: dict[str, list[VolumeStatusRow]] = {}
-    for row in listed.volumes:
+    for row in listing.volumes:
         volume = VolumeStatusRow(deployment=row.deployment, volume=row.volume)
         by_node.setdefault(row.node, []).append(volume)
     complete = (
@@ -124,60 +124,61 @@ def left_behind(
     return device_rows.left_behind(complete, replicas, ledger)
 
 
-def stock(heard: inquiry.Inquiry, away: Collection[str], ledger: Ledger) -> Stock:
-    """Return what the answers of devices come to."""
-    unheard = dict.fromkeys(away, "it is away")
-    for node, why in heard.missing.items():
-        unheard[node] = why.removeprefix(f"{node}: ").removeprefix("cannot volumes: ")
-    found: list[VolumeRow] = []
-    for node, said in heard.told.items():
+def stock(result: inquiry.Inquiry, offline: Collection[str], ledger: Ledger) -> Stock:
+    """Combine the devices' responses into one listing."""
+    errors = dict.fromkeys(offline, "it is offline")
+    for node, why in result.missing.items():
+        errors[node] = why.removeprefix(f"{node}: ").removeprefix("cannot volumes: ")
+    rows: list[VolumeRow] = []
+    for node, response in result.told.items():
         try:
-            kept = msgspec.convert(said, KeptVolumes).volumes
+            volumes = msgspec.convert(response, KeptVolumes).volumes
         except msgspec.ValidationError as error:
-            unheard[node] = f"cannot read what it told: {error}"
+            errors[node] = f"cannot parse the response: {error}"
         else:
-            found += [_row(each, node, ledger) for each in kept]
-    found.sort(key=lambda each: each.name)
-    return Stock(volumes=tuple(found), unheard=dict(sorted(unheard.items())))
+            rows += [_row(each, node, ledger) for each in volumes]
+    rows.sort(key=lambda each: each.name)
+    return Stock(volumes=tuple(rows), unheard=dict(sorted(errors.items())))
 
 
-def _row(kept: KeptVolume, node: str, ledger: Ledger) -> VolumeRow:
-    idle = "unused" if kept.deployment in ledger.deployments else "orphaned"
+def _row(volume: KeptVolume, node: str, ledger: Ledger) -> VolumeRow:
+    idle = "unused" if volume.deployment in ledger.deployments else "orphaned"
     return VolumeRow(
-        deployment=kept.deployment,
-        volume=kept.volume,
+        deployment=volume.deployment,
+        volume=volume.volume,
         node=node,
-        size=kept.size,
-        state="in-use" if kept.used_by else idle,
-        used_by=kept.used_by,
-        scope=ledger.owner(f"deployment/{kept.deployment}") or "",
+        size=volume.size,
+        state="in-use" if volume.used_by else idle,
+        used_by=volume.used_by,
+        scope=ledger.owner(f"deployment/{volume.deployment}") or "",
     )
 
 
-def one(found: Stock, meant: OfVolume) -> VolumeRow:
-    """Return the only volume of a name; raise where another device may have one."""
-    key = (meant.deployment, meant.volume)
-    rows = [each for each in found.volumes if (each.deployment, each.volume) == key]
-    silent = few((f"{node}: {why}" for node, why in found.unheard.items()), joint="; ")
-    if not rows and silent:
-        raise Ended(Exit.FAILURE, f"cannot find {meant.title} ({silent})")
+def one(listing: Stock, wanted: OfVolume) -> VolumeRow:
+    """Return the only volume with a name; raise if another device may have one too."""
+    key = (wanted.deployment, wanted.volume)
+    rows = [each for each in listing.volumes if (each.deployment, each.volume) == key]
+    unlisted = few(
+        (f"{node}: {why}" for node, why in listing.unheard.items()), joint="; "
+    )
+    if not rows and unlisted:
+        raise Ended(Exit.FAILURE, f"cannot find {wanted.title} ({unlisted})")
     if not rows:
-        raise not_found(f"cannot find {meant.title}; see `edgectl volumes`")
-    if len(rows) > 1 or silent:
-        why = f"others may have it, too ({silent})" if silent else "several have it"
-        problem = f"cannot choose a device for {meant.title}: {why}"
+        raise not_found(f"cannot find {wanted.title}; see `edgectl volumes`")
+    if len(rows) > 1 or unlisted:
+        why = f"others may have it, too ({unlisted})" if unlisted else "several have it"
+        problem = f"cannot choose a device for {wanted.title}: {why}"
         raise Ended(Exit.USAGE, f"{problem}; name one: {few(e.name for e in rows)}")
     return rows[0]
 
 
 def size(row: VolumeRow) -> str:
-    """Return for people how large a volume is."""
-    said = "not counted" if row.size is None else units.size(row.size)
-    return f"{said}B" if said.isdecimal() else said
+    text = "not counted" if row.size is None else units.size(row.size)
+    return f"{text}B" if text.isdecimal() else text
 
 
-def table(found: Stock) -> str:
-    """Return volumes for people."""
+def table(listing: Stock) -> str:
+    """Format the table of `edgectl volumes`."""
     rows = (
         (
             f"{e.deployment}/{e.volume}",
@@ -187,6 +188,6 @@ def table(found: Stock) -> str:
             few(e.used_by),
             e.scope,
         )
-        for e in found.volumes
+        for e in listing.volumes
     )
     return tables.table(("VOLUME", "NODE", "SIZE", "STATE", "USED BY", "SCOPE"), rows)

@@ -76,7 +76,7 @@ def test_a_file_gets_the_name_that_was_asked_for(tmp_path):
 def test_links_that_lead_out_are_left_out(tmp_path, leads):
     """And told, for somebody may miss them."""
     pieces = packed(("a", tarfile.DIRTYPE, ""), ("a/b", tarfile.SYMTYPE, leads))
-    assert "leads out" in unpack(pieces, tmp_path / "a")[0]
+    assert "outside the copy" in unpack(pieces, tmp_path / "a")[0]
     assert list((tmp_path / "a").iterdir()) == []
 
 
@@ -88,14 +88,14 @@ def test_nothing_is_written_through_a_link(tmp_path):
         ("a/s", tarfile.SYMTYPE, "."),
         ("a/s/file", tarfile.REGTYPE, ""),
     )
-    with pytest.raises(WireError, match="link is on the way"):
+    with pytest.raises(WireError, match="contains a symlink"):
         unpack(pieces, tmp_path / "safe")
 
 
 @pytest.mark.parametrize("name", ["../up", "a/../../up", "a/../.."])
 def test_names_that_lead_out_are_refused(tmp_path, name):
     """Whoever made such an archive wants something else than a copy."""
-    with pytest.raises(WireError, match="leads out"):
+    with pytest.raises(WireError, match="outside the target"):
         unpack(packed((name, tarfile.REGTYPE, "")), tmp_path / "a")
 
 
@@ -108,7 +108,7 @@ def test_devices_do_not_travel(tmp_path):
     archive.pack(source, "a", pieces)
     assert unpack(pieces, tmp_path / "b") == []
     found = packed(("a", tarfile.DIRTYPE, ""), ("a/null", tarfile.CHRTYPE, ""))
-    assert "is no file" in unpack(found, tmp_path / "c")[0]
+    assert "not a regular file" in unpack(found, tmp_path / "c")[0]
 
 
 def test_half_an_archive_leaves_no_half_file(tmp_path):

@@ -36,9 +36,9 @@ def test_devices_that_tell_nothing_are_named_beside_the_rest():
     """Or a short list would look like all there is."""
     old = "n3: cannot volumes: this device's edge-node is too old"
     found = stock({"n1": HAS, "n4": [1]}, ["n2"], n3=old)
-    assert found.unheard["n2"] == "it is away"
+    assert found.unheard["n2"] == "it is offline"
     assert found.unheard["n3"] == "this device's edge-node is too old"
-    assert "cannot read" in found.unheard["n4"]
+    assert "cannot parse" in found.unheard["n4"]
     assert "not counted" in volumes.table(found)
 
 
@@ -47,7 +47,7 @@ def test_devices_that_tell_nothing_are_named_beside_the_rest():
     [
         (stock({"n1": HAS, "n2": HAS}), "shop/data@n1, shop/data@n2"),
         (stock({"n1": HAS}, ["n2"]), "others may have it"),
-        (stock({}, ["n2"]), "n2: it is away"),
+        (stock({}, ["n2"]), "n2: it is offline"),
         (stock({"n1": {}}), "see `edgectl volumes`"),
     ],
 )
