@@ -1,1 +1,1 @@
-"""Open this to change how edgectl shows the hub's pages on this machine."""
+"""The local proxy through which `edgectl dashboard` serves the hub's pages."""

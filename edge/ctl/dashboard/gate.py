@@ -1,16 +1,16 @@
-"""Who may see the fleet through this machine's own server: whoever had the link.
+"""Access control for the local dashboard proxy, by one-time login links.
 
-Everybody on a machine reaches 127.0.0.1, and so does every page in the operator's
-browser. So:
+Every user of a machine can reach 127.0.0.1, and so can every page in the operator's
+browser. Therefore:
 
-- The link carries a secret that lets in once; then there is another one.
-- Who came by it has a cookie. A session is bound to the user of the machine who opened
-  it: browsers show a cookie of 127.0.0.1 to every port there, also to a server that
-  somebody else runs.
-- A request has to name 127.0.0.1 itself. A name that was made to lead here (DNS
-  rebinding) is refused, and so are scripts and frames of other sites.
+* A link contains a secret that works once and is then replaced.
+* Following it sets a session cookie. The session is bound to the local user who opened
+  it, because browsers send a cookie of 127.0.0.1 to every port there, including another
+  user's server.
+* The Host header must be 127.0.0.1 or localhost, which defeats DNS rebinding. Scripts
+  and frames of other sites are rejected too.
 
-Randomness and who asks come as arguments.
+Random values and the caller's uid are passed in as arguments.
 """
 
 import hmac
@@ -21,69 +21,73 @@ from edge.web import pages
 
 COOKIE = "tutti"
 ENTER = "/enter/"
-"""What a link's path begins with."""
+"""The path prefix of a login link."""
 HERE = frozenset({"127.0.0.1", "localhost"})
 SESSIONS_MAX = 32
-"""Browsers that are let in at a time; the oldest has to come by a new link."""
+"""Concurrent browser sessions; beyond that, the oldest needs a new link."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class BrowserRequest:
-    """What a browser asks for; headers by lower-case name."""
+    """A browser's request, with lower-case header names."""
 
     path: str
     headers: Mapping[str, str]
     user: int | None
-    """Whose process asks, by the kernel's word; None where that is not known."""
+    """The uid of the requesting process according to the kernel, None if unknown."""
 
 
 @dataclass(slots=True)
 class Gate:
-    """The link that is good now, and who came by an earlier one."""
+    """The currently valid login link, and the sessions opened by earlier ones."""
 
     link: str = field(repr=False)
     only: int | None = None
-    """The one user who may come by a link, None for whoever has it. One that opens a
-    browser is on a command line for a moment, where everybody on the machine sees it.
+    """The only user who may use a link, or None for any.
+
+    A link that opens a browser is briefly on a command line, visible to all local
+    users.
     """
     sessions: dict[str, int | None] = field(default_factory=dict, repr=False)
     """Cookie → the user who has it."""
 
-    def enter(self, asked: BrowserRequest, cookie: str, link: str) -> bool:
-        """Let in who comes by the link, with a new cookie; ``link`` is the next one."""
-        if refusal(asked) or not _is_same(asked.path.removeprefix(ENTER), self.link):
+    def enter(self, request: BrowserRequest, cookie: str, link: str) -> bool:
+        """Open a session if the request has the link's secret; ``link`` replaces it."""
+        if refusal(request) or not _is_same(
+            request.path.removeprefix(ENTER), self.link
+        ):
             return False
-        if self.only is not None and asked.user != self.only:
+        if self.only is not None and request.user != self.only:
             return False
         while len(self.sessions) >= SESSIONS_MAX:
             del self.sessions[next(iter(self.sessions))]
-        self.sessions[cookie] = asked.user
+        self.sessions[cookie] = request.user
         self.link = link
         return True
 
-    def knows(self, asked: BrowserRequest) -> bool:
-        """Return whether a request has the cookie of a session, and is its user's."""
-        shown = pages.cookie(asked.headers.get("cookie", ""), COOKIE)
+    def knows(self, request: BrowserRequest) -> bool:
+        """Return whether a request has a session cookie that belongs to its user."""
+        presented = pages.cookie(request.headers.get("cookie", ""), COOKIE)
         return any(
-            _is_same(shown, cookie) and asked.user == user
+            _is_same(presented, cookie) and request.user == user
             for cookie, user in self.sessions.items()
         )
 
 
-def refusal(asked: BrowserRequest) -> str:
-    """Return why nobody is answered who asks like this, "" for no reason."""
-    host = asked.headers.get("host", "").rpartition(":")
+def refusal(request: BrowserRequest) -> str:
+    """Return why a request is rejected whatever its session, or "" if it is not."""
+    host = request.headers.get("host", "").rpartition(":")
     if (host[0] or host[2]) not in HERE:
-        return "it was asked for by another name than 127.0.0.1"
-    if pages.is_foreign(asked.headers):
-        return "another site's page asked for it"
+        return "the host name is not 127.0.0.1"
+    if pages.is_foreign(request.headers):
+        return "the request came from another site's page"
     return ""
 
 
 def set_cookie(value: str) -> str:
-    """Return the header that gives a browser its cookie, until it is closed."""
+    """Return the Set-Cookie value for a session that lasts until the browser closes."""
     return f"{COOKIE}={value}; Path=/; HttpOnly; SameSite=Strict"
 
 
-def _is_same(shown: str, secret: str) -> bool:
-    return hmac.compare_digest(shown.encode(), secret.encode())
+def _is_same(presented: str, secret: str) -> bool:
+    return hmac.compare_digest(presented.encode(), secret.encode())

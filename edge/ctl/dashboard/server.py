@@ -1,8 +1,8 @@
-"""The hub's pages on 127.0.0.1, over edgectl's own checked connection to the hub.
+"""Proxies the hub's dashboard on 127.0.0.1 over edgectl's verified connection.
 
-A thread for each connection of a browser, each with a connection to the hub. What the
-hub says is passed on with headers of our own: it can show what it likes, but neither
-send the browser elsewhere nor set cookies.
+Each browser connection gets a thread and its own connection to the hub. Responses are
+forwarded with our own headers, so the hub can neither redirect the browser nor set
+cookies.
 """
 
 import html
@@ -23,19 +23,16 @@ from edge.web import pages
 
 HOST = "127.0.0.1"
 PORT = 8440
-"""Taken when it is free, so that a tunnel from elsewhere can stay as it is."""
+"""Used if it is free, so that an existing tunnel to it keeps working."""
 SECRET_BYTES = 32
 IDLE_FOR = 75.0
-"""Seconds a browser's connection may say nothing."""
+"""Seconds that a browser connection may be idle."""
 BROWSERS_MAX = 64
-"""Connections at a time; everybody on this machine may open some."""
+"""Concurrent connections; any local user can open them."""
 AGAIN_AFTER = 5
-"""Seconds after which a page that the hub did not answer asks again by itself."""
+"""Seconds until a page reloads itself after the hub did not respond."""
 HTML = "text/html; charset=utf-8"
-LINK_NEEDED = (
-    "It opens by a link that is good once. Run <code>edgectl dashboard</code> for a "
-    "new one."
-)
+LINK_NEEDED = "A login link works once. Run <code>edgectl dashboard</code> for another."
 TCP_TABLE = Path("/proc/net/tcp")
 LOCAL_COLUMN, REMOTE_COLUMN, UID_COLUMN = 1, 2, 7
 TCP_TABLE_READS = 3
@@ -43,7 +40,7 @@ TCP_TABLE_READS = 3
 
 
 class Server(ThreadingHTTPServer):
-    """Serves until `shutdown`; `link` is what a browser opens."""
+    """The local dashboard proxy; serves until `shutdown`."""
 
     daemon_threads = True
     allow_reuse_address = True
@@ -52,56 +49,56 @@ class Server(ThreadingHTTPServer):
         self,
         port: int,
         hub: Callable[[], Hub],
-        told: Callable[[str], None],
-        only: int | None,
+        on_link: Callable[[str], None],
+        allowed_uid: int | None,
     ) -> None:
-        """Listen; ``hub`` opens a connection, ``told`` hears of each new link.
+        """Listen; ``hub`` opens a hub connection, ``on_link`` receives each new link.
 
-        ``only`` is the one user who may come by a link, None for whoever has it.
+        ``allowed_uid`` is the only user who may use a link, or None for any.
         """
-        super().__init__((HOST, port), _Browser)
+        super().__init__((HOST, port), _ProxyHandler)
         self.hub = hub
-        self.gate = Gate(link=_secret(), only=only)
+        self.gate = Gate(link=_secret(), only=allowed_uid)
         self.turn = Lock()
         self.places = BoundedSemaphore(BROWSERS_MAX)
-        self._told = told
-        told(self.link)
+        self._on_link = on_link
+        on_link(self.link)
 
     @property
     def link(self) -> str:
-        """Return the address that lets a browser in, once."""
+        """Return the current one-time login link."""
         return f"http://{HOST}:{self.server_port}{ENTER}{self.gate.link}"
 
-    def enter(self, asked: BrowserRequest) -> str:
-        """Return the cookie for who comes by the link, "" for anybody else."""
+    def enter(self, request: BrowserRequest) -> str:
+        """Return a new session cookie if the request has the login link, else ""."""
         cookie = _secret()
         with self.turn:
-            is_in = self.gate.enter(asked, cookie, _secret())
-            if is_in:
-                self._told(self.link)
-        return cookie if is_in else ""
+            is_valid = self.gate.enter(request, cookie, _secret())
+            if is_valid:
+                self._on_link(self.link)
+        return cookie if is_valid else ""
 
     def handle_error(self, request: object, client_address: object) -> None:
-        """Say nothing: a browser that closes a connection is no news."""
+        """Ignore errors: browsers close connections all the time."""
 
 
 def listen(
     port: int | None,
     hub: Callable[[], Hub],
-    told: Callable[[str], None],
-    only: int | None,
+    on_link: Callable[[str], None],
+    allowed_uid: int | None,
 ) -> Server:
-    """Return a server at a port; None takes the usual one, or any that is free."""
-    for each in (PORT, 0) if port is None else (port,):
+    """Start a server on ``port``; None tries the default, then any free port."""
+    for candidate in (PORT, 0) if port is None else (port,):
         try:
-            return Server(each, hub, told, only)
+            return Server(candidate, hub, on_link, allowed_uid)
         except OSError as error:
-            problem = f"cannot listen on {HOST}, port {each}: {error.strerror}"
+            problem = f"cannot listen on {HOST}, port {candidate}: {error.strerror}"
     raise ConfigError(f"{problem}; choose another with --port")
 
 
-class _Browser(BaseHTTPRequestHandler):
-    """One connection of a browser."""
+class _ProxyHandler(BaseHTTPRequestHandler):
+    """Handles one browser connection."""
 
     server: Server
     protocol_version = "HTTP/1.1"
@@ -111,7 +108,7 @@ class _Browser(BaseHTTPRequestHandler):
     _user: int | None = None
 
     def handle(self) -> None:
-        """Answer until the browser goes; one too many is closed at once."""
+        """Serve requests until the browser disconnects; drop excess connections."""
         if not self.server.places.acquire(blocking=False):
             return
         client, server = self.client_address, self.connection.getsockname()
@@ -125,103 +122,109 @@ class _Browser(BaseHTTPRequestHandler):
 
     def do_GET(self) -> None:
         """Answer one request."""
-        asked = self._asked()
-        if problem := gate.refusal(asked):
+        request = self._parse_request()
+        if problem := gate.refusal(request):
             self._refuse(HTTPStatus.FORBIDDEN, f"Refused: {problem}", LINK_NEEDED)
-        elif asked.path.startswith(ENTER):
-            self._enter(asked)
-        elif not self.server.gate.knows(asked):
+        elif request.path.startswith(ENTER):
+            self._log_in(request)
+        elif not self.server.gate.knows(request):
             self._refuse(HTTPStatus.FORBIDDEN, "You are not logged in", LINK_NEEDED)
-        elif not pages.is_address(asked.path):
+        elif not pages.is_address(request.path):
             self._refuse_unknown()
         else:
-            self._pass_on(asked)
+            self._proxy(request)
 
     def log_message(self, *_: object) -> None:
-        """Keep quiet: the terminal is the operator's."""
+        """Log nothing, to keep the operator's terminal clean."""
 
     def version_string(self) -> str:
-        """Return what this server calls itself; its parts are nobody's business."""
+        """Return the Server header, without version details."""
         return "edgectl"
 
-    def _asked(self) -> BrowserRequest:
+    def _parse_request(self) -> BrowserRequest:
         return BrowserRequest(
             path=self.path.partition("?")[0],
             headers={name.lower(): value for name, value in self.headers.items()},
             user=self._user,
         )
 
-    def _enter(self, asked: BrowserRequest) -> None:
-        cookie = self.server.enter(asked)
+    def _log_in(self, request: BrowserRequest) -> None:
+        cookie = self.server.enter(request)
         if not cookie:
-            self._refuse(HTTPStatus.FORBIDDEN, "This link was used before", LINK_NEEDED)
+            self._refuse(
+                HTTPStatus.FORBIDDEN, "This link was already used", LINK_NEEDED
+            )
             return
         headers = (("Set-Cookie", gate.set_cookie(cookie)),)
-        self._answer(HTTPStatus.OK, HTML, pages.entrance("/"), headers)
+        self._respond(HTTPStatus.OK, HTML, pages.entrance("/"), headers)
 
-    def _pass_on(self, asked: BrowserRequest) -> None:
+    def _proxy(self, request: BrowserRequest) -> None:
         self._hub = self._hub or self.server.hub()
-        is_live = asked.path.startswith(pages.LIVE)
+        is_live = request.path.startswith(pages.LIVE)
         try:
             if is_live:
-                self._follow(self._hub.live(self.path))
+                self._stream_events(self._hub.live(self.path))
                 return
-            reply = self._hub.page(self.path, asked.headers.get("if-none-match", ""))
+            reply = self._hub.page(self.path, request.headers.get("if-none-match", ""))
         except RequestError as error:
             status = (
                 HTTPStatus.NOT_FOUND if error.status == HTTPStatus.NOT_FOUND else 502
             )
-            self._refuse(status, "There is nothing to show", html.escape(str(error)))
+            self._refuse(status, "Cannot show this page", html.escape(str(error)))
             return
         except EdgeError as error:
-            self._say_unanswered(error, is_live=is_live)
+            self._report_hub_down(error, is_live=is_live)
             return
         kind = reply.headers.get("content-type", HTML)
         cached = {"etag": "ETag", "cache-control": "Cache-Control"}
-        kept = [
+        headers = [
             (cached[name], each)
             for name, each in reply.headers.items()
             if name in cached
         ]
-        self._answer(reply.status, kind, reply.body, kept)
+        self._respond(reply.status, kind, reply.body, headers)
 
-    def _follow(self, told: Iterable[bytes]) -> None:
-        """Pass on what the hub tells until one of the two ends."""
+    def _stream_events(self, chunks: Iterable[bytes]) -> None:
+        """Forward the hub's event stream until either side closes it."""
         self.close_connection = True
-        self._begin(HTTPStatus.OK, "text/event-stream", (("Connection", "close"),))
-        for part in told:
+        self._send_headers(
+            HTTPStatus.OK, "text/event-stream", (("Connection", "close"),)
+        )
+        for part in chunks:
             self.wfile.write(part)
 
-    def _say_unanswered(self, error: EdgeError, *, is_live: bool) -> None:
-        """Have the browser try again; a live page does so when the line breaks."""
+    def _report_hub_down(self, error: EdgeError, *, is_live: bool) -> None:
+        """Make the browser retry; a live page does so when its connection closes."""
         if is_live:
             self.close_connection = True
             return
         advice = (
-            f"{html.escape(str(error))}. The devices play on; this page tries again."
+            f"{html.escape(str(error))}. Devices keep running; this page will retry."
         )
-        again = (("Refresh", str(AGAIN_AFTER)),)
-        body = pages.refusal("No word from the hub", advice)
-        self._answer(HTTPStatus.BAD_GATEWAY, HTML, body, again)
+        refresh = (("Refresh", str(AGAIN_AFTER)),)
+        body = pages.refusal("The hub is not responding", advice)
+        self._respond(HTTPStatus.BAD_GATEWAY, HTML, body, refresh)
 
     def _refuse_unknown(self) -> None:
         self._refuse(
             HTTPStatus.NOT_FOUND,
-            "There is no such page",
+            "Page not found",
             '<a href="/">To the fleet</a>',
         )
 
     def _refuse(self, status: int, title: str, advice: str) -> None:
-        self._answer(status, HTML, pages.refusal(title, advice))
+        self._respond(status, HTML, pages.refusal(title, advice))
 
-    def _answer(
+    def _respond(
         self, status: int, kind: str, body: bytes, more: Iterable[tuple[str, str]] = ()
     ) -> None:
         length = () if status == NOT_MODIFIED else (("Content-Length", str(len(body))),)
-        self._begin(status, kind, (*more, *length))
+        self._send_headers(status, kind, (*more, *length))
         self.wfile.write(body)
 
-    def _begin(self, status: int, kind: str, more: Iterable[tuple[str, str]]) -> None:
+    def _send_headers(
+        self, status: int, kind: str, more: Iterable[tuple[str, str]]
+    ) -> None:
         headers = {**pages.HEADERS, **pages.FRESH, "Content-Type": kind, **dict(more)}
         self.send_response(status)
         for name, value in headers.items():

@@ -172,7 +172,7 @@ def test_a_hub_that_is_gone_is_said_to_be() -> None:
         assert b"&lt;b&gt;" in body
         with pytest.raises(http.client.RemoteDisconnected):
             browser.get("/live/")
-        hub.fails = RequestError(404, "not-found", "cannot ask the hub: no such page")
+        hub.fails = RequestError(404, "not-found", "cannot query the hub: no such page")
         assert browser.get("/nodes/gone")[0] == 404
 
 
