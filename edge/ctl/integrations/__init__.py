@@ -1,1 +1,1 @@
-"""Open this to change what other programs are given to read the fleet with."""
+"""Configuration files for Prometheus and Grafana."""

@@ -1,4 +1,4 @@
-"""What Prometheus is told of a hub: a whole configuration, and one to copy from."""
+"""Generates the Prometheus configuration that scrapes a hub."""
 
 import json
 from urllib.parse import urlsplit
@@ -25,14 +25,14 @@ scrape_configs:
 
 
 def config(url: str, ca: str) -> str:
-    """Return the configuration for a hub; paths are taken from where the file is."""
-    place = urlsplit(url)
-    said = {
+    """Return the configuration for a hub; its paths are relative to the file."""
+    parts = urlsplit(url)
+    values = {
         "rules": RULES,
-        "target": place.netloc if place.port else f"{place.netloc}:443",
+        "target": parts.netloc if parts.port else f"{parts.netloc}:443",
         "token": TOKEN,
         "ca": ca,
     }
-    # A JSON text is the same text in YAML, whatever is in it.
-    quoted = {name: json.dumps(text) for name, text in said.items()}
+    # A JSON string is a valid YAML string, whatever it contains.
+    quoted = {name: json.dumps(text) for name, text in values.items()}
     return TEMPLATE.format(**quoted)

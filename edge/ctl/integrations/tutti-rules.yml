@@ -1,4 +1,4 @@
-# What somebody should look at. Prometheus sends these on to your Alertmanager.
+# Alerting rules for a Tutti fleet. Prometheus sends the alerts to your Alertmanager.
 groups:
   - name: tutti
     rules:
@@ -7,13 +7,13 @@ groups:
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: "The hub does not answer; devices play on without it."
+          summary: "The hub is down; devices keep running without it."
       - alert: TuttiWorkWithoutPlace
         expr: tutti_deployment_replicas_unplaced > 0
         for: 2m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $value }} replicas of {{ $labels.deployment }} have no place."
+          summary: "{{ $value }} replicas of {{ $labels.deployment }} cannot be scheduled."
           action: "edgectl describe deployment {{ $labels.deployment }}"
       - alert: TuttiReplicasUnhealthy
         expr: tutti_deployment_replicas_healthy < tutti_deployment_replicas_expected
@@ -27,7 +27,7 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.node }} at {{ $labels.site }} is not heard."
+          summary: "{{ $labels.node }} at {{ $labels.site }} is not reporting."
           action: "edgectl describe node {{ $labels.node }}"
       - alert: TuttiDiskFilling
         expr: tutti_node_disk_free_bytes / tutti_node_disk_total_bytes < 0.1
@@ -40,16 +40,16 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.node }} has {{ $value }} °C."
+          summary: "{{ $labels.node }} is at {{ $value }} °C."
       - alert: TuttiClockWrong
         expr: abs(tutti_node_clock_offset_seconds) > 60
         for: 30m
         labels: {severity: warning}
         annotations:
-          summary: "The clock of {{ $labels.node }} is {{ $value }} s away from the hub's."
+          summary: "The clock of {{ $labels.node }} is {{ $value }} s off from the hub's."
       - alert: TuttiCertificateEnds
         expr: tutti_node_certificate_expiry_timestamp_seconds - time() < 7 * 86400
         for: 1h
         labels: {severity: warning}
         annotations:
-          summary: "The certificate of {{ $labels.node }} ends in {{ $value | humanizeDuration }}."
+          summary: "The certificate of {{ $labels.node }} expires in {{ $value | humanizeDuration }}."
