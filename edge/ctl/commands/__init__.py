@@ -1,1 +1,1 @@
-"""Open this to change a command: one file each, found by its name."""
+"""The commands of edgectl, each imported by name from `edge.ctl.main`."""

@@ -1,4 +1,4 @@
-"""`edgectl alerts`: what is wrong now, since when, and what to do about it."""
+"""`edgectl alerts`: lists alerts with their age and suggested action."""
 
 import time
 from collections.abc import Iterable, Sequence
@@ -26,33 +26,37 @@ FIELDS = (
 
 
 @click.command()
-@click.option("--all", "-a", "is_all", is_flag=True, help="Those that ended, too.")
+@click.option("--all", "-a", "is_all", is_flag=True, help="Include resolved alerts.")
 @listing.WATCH
 @shared
-def alerts(chosen: Chosen, *, is_all: bool, is_watched: bool) -> None:
-    """Show what is wrong now, since when, and what to do about it."""
-    with open_fleet(chosen.context) as opened:
+def alerts(opts: Chosen, *, is_all: bool, is_watched: bool) -> None:
+    """List active alerts, with their age and a suggested action."""
+    with open_fleet(opts.context) as fleet:
 
-        def ask(known: str, wait: float) -> tuple[Sequence[AlertRow] | None, str]:
-            found, etag = opened.hub.alerts_since(known, wait)
-            if found is None:
+        def fetch(last_etag: str, wait: float) -> tuple[Sequence[AlertRow] | None, str]:
+            response, etag = fleet.hub.alerts_since(last_etag, wait)
+            if response is None:
                 return None, etag
-            rows = (*reversed(found.ended), *found.alerts) if is_all else found.alerts
-            if not rows and not known:
-                terminal.tell("nothing is wrong that the hub can see")
+            rows = (
+                (*reversed(response.ended), *response.alerts)
+                if is_all
+                else response.alerts
+            )
+            if not rows and not last_etag:
+                terminal.tell("No active alerts.")
             return rows, etag
 
-        shown = Listing(
-            ask=ask,
+        view = Listing(
+            ask=fetch,
             data=lambda row: tables.picked(row, FIELDS),
             table=lambda rows: table(rows, time.time()),
             key=("id",),
         )
-        listing.show(chosen, shown, is_watched=is_watched)
+        listing.show(opts, view, is_watched=is_watched)
 
 
 def table(rows: Iterable[AlertRow], now: float) -> str:
-    """Return alerts for people: how long ago they began, and for how long they were."""
+    """Format alerts as a table, with when they started and how long they lasted."""
     lines = (
         (
             row.kind,
@@ -63,4 +67,4 @@ def table(rows: Iterable[AlertRow], now: float) -> str:
         )
         for row in rows
     )
-    return tables.table(("ALERT", "BEGAN", "ENDED", "WHAT IS SO", "WHAT TO DO"), lines)
+    return tables.table(("ALERT", "AGE", "RESOLVED", "SUMMARY", "ACTION"), lines)

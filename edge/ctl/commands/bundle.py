@@ -1,4 +1,4 @@
-"""`edgectl bundle`: one file with what somebody needs who is to help."""
+"""`edgectl bundle`: creates a support bundle for a bug report."""
 
 import io
 import platform
@@ -23,11 +23,11 @@ from edge.errors import EdgeError, Unreachable
 CONTENTS = "CONTENTS.txt"
 DEPLOYMENTS = "deployments.json"
 WORD_LEFT_OUT = ("ca", "box")
-"""Of what a hub says of itself: long, and no help."""
+"""Fields of the hub's self-description that are long and not useful."""
 
 
 class BundleFile(Struct, frozen=True, kw_only=True):
-    """A file of the bundle: what it is, and how to get it."""
+    """A file in the bundle: its name, its description and how to collect it."""
 
     name: str
     what: str
@@ -36,7 +36,7 @@ class BundleFile(Struct, frozen=True, kw_only=True):
 
 @click.group()
 def bundle() -> None:
-    """Collect what others need to help."""
+    """Create a support bundle for a bug report."""
 
 
 @bundle.command()
@@ -44,94 +44,96 @@ def bundle() -> None:
     "--file",
     "path",
     type=click.Path(dir_okay=False, path_type=Path),
-    help="Where it goes; a name with the time by default.",
+    help="Output file (default: a name with a timestamp).",
 )
 @click.option(
     "--node",
     "nodes",
     multiple=True,
     shell_complete=NODES,
-    help=f"Ask this device itself; repeatable. Without it {inquiry.DEVICES_MAX}.",
+    help=f"Query this device; repeatable (default: up to {inquiry.DEVICES_MAX}).",
 )
 @shared
-def support(chosen: Chosen, path: Path | None, nodes: tuple[str, ...]) -> None:
-    """Write one archive with what a bug report needs, secrets removed.
+def support(opts: Chosen, path: Path | None, nodes: tuple[str, ...]) -> None:
+    """Write an archive of diagnostics, with secrets removed.
 
-    Look at it before you hand it on: it names your devices, sites and addresses.
+    Review it before sharing: it names your devices, sites and addresses.
     """
-    with open_fleet(chosen.context) as opened:
-        found = dict(_collected((*_here(opened, chosen), *_hub(opened, nodes))))
-        now = opened.now()
+    with open_fleet(opts.context) as fleet:
+        contents = dict(
+            _render_files((*_local_files(fleet, opts), *_hub_files(fleet, nodes)))
+        )
+        now = fleet.now()
         stamp = tables.moment(now).translate({45: None, 58: None, 32: "-"})
-        name = f"tutti-support-{opened.context.fleet}-{stamp}"
+        name = f"tutti-support-{fleet.context.fleet}-{stamp}"
     path = path or Path(f"{name}.tar.gz")
-    files.create(path, _packed(name, found, int(now)))
-    if chosen.is_json:
-        terminal.show(chosen.data({"file": str(path), "contents": list(found)}))
+    files.create(path, _pack(name, contents, int(now)))
+    if opts.is_json:
+        terminal.show(opts.data({"file": str(path), "contents": list(contents)}))
     else:
-        terminal.show(found[CONTENTS])
-        terminal.tell(f"wrote {path}; look at it before you hand it on")
+        terminal.show(contents[CONTENTS])
+        terminal.tell(f"wrote {path}; review it before sharing")
 
 
-def _here(opened: Fleet, chosen: Chosen) -> Iterator[BundleFile]:
-    """Yield what this machine knows, hub or no hub."""
+def _local_files(fleet: Fleet, opts: Chosen) -> Iterator[BundleFile]:
+    """Yield the files that do not need the hub."""
     machine = {
         "edgectl": __version__,
         "python": sys.version,
         "system": platform.platform(),
-        "fleet": opened.context.fleet,
-        "hub": opened.context.hub,
-        "trust": opened.trust.version,
+        "fleet": fleet.context.fleet,
+        "hub": fleet.context.hub,
+        "trust": fleet.trust.version,
     }
     yield BundleFile(name="edgectl.json", what="this machine", ask=lambda: machine)
     yield BundleFile(
         name="doctor.json",
-        what="what `edgectl doctor` says",
-        ask=lambda: doctor.examined(chosen),
+        what="output of `edgectl doctor`",
+        ask=lambda: doctor.examined(opts),
     )
 
 
-def _hub(opened: Fleet, nodes: tuple[str, ...]) -> Iterator[BundleFile]:
-    """Yield what the hub tells, and what devices tell by way of it."""
+def _hub_files(fleet: Fleet, nodes: tuple[str, ...]) -> Iterator[BundleFile]:
+    """Yield the files from the hub, and from devices through the hub."""
 
-    def word() -> object:
-        said = msgspec.to_builtins(opened.hub.word())
-        return {key: each for key, each in said.items() if key not in WORD_LEFT_OUT}
+    def hub_info() -> object:
+        info = msgspec.to_builtins(fleet.hub.word())
+        return {key: each for key, each in info.items() if key not in WORD_LEFT_OUT}
 
     def rollouts() -> object:
-        rows, _ = opened.hub.deployments_since("", 0.0)
-        return {row.name: opened.hub.sealed_stage(row.name) for row in rows or ()}
+        rows, _ = fleet.hub.deployments_since("", 0.0)
+        return {row.name: fleet.hub.sealed_stage(row.name) for row in rows or ()}
 
     def signed() -> object:
-        opened.sync_trust()
-        opened.fetch("deployment/")
-        return opened.ledger.deployments
+        fleet.sync_trust()
+        fleet.fetch("deployment/")
+        return fleet.ledger.deployments
 
-    hub = opened.hub
+    hub = fleet.hub
     for name, what, ask in (
-        ("hub.json", "which hub it is, and its version", word),
+        ("hub.json", "the hub's identity and version", hub_info),
         ("nodes.json", "devices: state, hardware, labels, addresses", hub.nodes),
-        ("replicas.json", "what runs where, and why it does not", hub.replicas),
-        (DEPLOYMENTS, "what operators signed, without values of env", signed),
-        ("rollouts.json", "how versions reached the fleet", rollouts),
+        ("replicas.json", "replicas: placement, state, reasons", hub.replicas),
+        (DEPLOYMENTS, "signed deployments, without env values", signed),
+        ("rollouts.json", "rollout status of each deployment", rollouts),
         (
             "alerts.json",
-            "what is wrong now and was",
+            "active and resolved alerts",
             lambda: hub.alerts_since("", 0)[0],
         ),
-        ("events.json", "what hub and devices decided", lambda: hub.events().events),
-        ("refusals.json", "how often the hub refused what", hub.counters),
+        ("events.json", "events of the hub and devices", lambda: hub.events().events),
+        ("refusals.json", "the hub's rejection counts", hub.counters),
         (
             "devices.json",
-            "what devices say themselves: status, Podman, newest decisions",
-            lambda: inquiry.ask(opened, nodes),
+            "reports from devices: status, Podman, recent events",
+            lambda: inquiry.ask(fleet, nodes),
         ),
     ):
         yield BundleFile(name=name, what=what, ask=ask)
 
 
-def _answers(parts: tuple[BundleFile, ...]) -> Iterator[tuple[str, object]]:
-    """Yield each file's name and data, or its error; a silent hub is asked once."""
+def _collect_data(parts: tuple[BundleFile, ...]) -> Iterator[tuple[str, object]]:
+    """Yield each file's name and data or error; an unreachable hub is tried once."""
     unreachable = None
     for part in parts:
         try:
@@ -141,12 +143,12 @@ def _answers(parts: tuple[BundleFile, ...]) -> Iterator[tuple[str, object]]:
             yield part.name, error
 
 
-def _collected(parts: tuple[BundleFile, ...]) -> Iterator[tuple[str, str]]:
+def _render_files(parts: tuple[BundleFile, ...]) -> Iterator[tuple[str, str]]:
     """Yield name and text of each file, and last the list of them all.
 
     A file that could not be collected is listed there with the reason.
     """
-    answers = dict(_answers(parts))
+    answers = dict(_collect_data(parts))
     quoted = _manifest_values(answers[DEPLOYMENTS])
     lines = []
     for part in parts:
@@ -178,13 +180,13 @@ def _manifest_values(deployments: object) -> tuple[str, ...]:
     return scrub.removed_values(data, bundle_fields.FILES[DEPLOYMENTS])
 
 
-def _packed(folder: str, found: dict[str, str], now: int) -> bytes:
-    """Return the files as an archive with a folder of its own."""
-    made = io.BytesIO()
-    with tarfile.open(fileobj=made, mode="w:gz") as archive:
-        for name, text in found.items():
+def _pack(folder: str, contents: dict[str, str], now: int) -> bytes:
+    """Return the files as a tar.gz archive with one top folder."""
+    buffer = io.BytesIO()
+    with tarfile.open(fileobj=buffer, mode="w:gz") as archive:
+        for name, text in contents.items():
             content = text.encode()
             entry = tarfile.TarInfo(f"{folder}/{name}")
             entry.size, entry.mtime, entry.mode = len(content), now, files.PRIVATE
             archive.addfile(entry, io.BytesIO(content))
-    return made.getvalue()
+    return buffer.getvalue()

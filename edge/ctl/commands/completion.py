@@ -1,4 +1,4 @@
-"""`edgectl completion`: what a shell needs to complete commands and names."""
+"""`edgectl completion`: prints the shell completion script."""
 
 import click
 from click import shell_completion
@@ -9,16 +9,18 @@ from edge.ctl.output import terminal
 @click.command()
 @click.argument("shell", type=click.Choice(["bash", "zsh", "fish"]))
 def completion(shell: str) -> None:
-    """Print what makes SHELL complete commands, devices and deployments.
+    """Print the completion script for SHELL.
 
     \b
     bash, in ~/.bashrc:  source <(edgectl completion bash)
     zsh, in ~/.zshrc:    source <(edgectl completion zsh), after compinit
     fish:  edgectl completion fish > ~/.config/fish/completions/edgectl.fish
 
-    Names are those that this machine saw last; nobody is asked for them.
+    Device and deployment names come from a local cache, not from the hub.
     """  # noqa: D301 - click wants the character, not the escape
-    made = shell_completion.get_completion_class(shell)
-    assert made is not None  # noqa: S101 - click has all three
-    script = made(click.Command("edgectl"), {}, "edgectl", "_EDGECTL_COMPLETE").source()
+    completer = shell_completion.get_completion_class(shell)
+    assert completer is not None  # noqa: S101 - click has all three
+    script = completer(
+        click.Command("edgectl"), {}, "edgectl", "_EDGECTL_COMPLETE"
+    ).source()
     terminal.show(script.rstrip("\n"))

@@ -1,4 +1,4 @@
-"""`edgectl context`: which fleets this machine knows, and which one is meant."""
+"""`edgectl context`: manages the fleets that this machine knows."""
 
 import time
 from collections.abc import Iterable
@@ -21,29 +21,29 @@ from edge.errors import ConfigError
 
 @click.group()
 def context() -> None:
-    """Choose the fleet to talk to."""
+    """Manage and switch between fleets."""
 
 
 @context.command("list")
 @shared
-def list_contexts(chosen: Chosen) -> None:
-    """List the fleets this machine knows."""
-    found = contexts.load()
+def list_contexts(opts: Chosen) -> None:
+    """List contexts; * marks the current one."""
+    stored = contexts.load()
     rows = [
         {
             "name": name,
-            "current": name == found.current,
+            "current": name == stored.current,
             "fleet": each.fleet,
             "hub": each.hub,
         }
-        for name, each in sorted(found.contexts.items())
+        for name, each in sorted(stored.contexts.items())
     ]
-    if chosen.is_json:
-        terminal.show(chosen.data(rows))
+    if opts.is_json:
+        terminal.show(opts.data(rows))
         return
     lines = (
-        ("*" if name == found.current else "", name, each.fleet, each.hub)
-        for name, each in sorted(found.contexts.items())
+        ("*" if name == stored.current else "", name, each.fleet, each.hub)
+        for name, each in sorted(stored.contexts.items())
     )
     terminal.show(tables.table(("", "NAME", "FLEET", "HUB"), lines))
 
@@ -51,30 +51,30 @@ def list_contexts(chosen: Chosen) -> None:
 @context.command()
 @click.argument("name", shell_complete=completed("contexts"))
 def use(name: str) -> None:
-    """Make NAME the current one."""
+    """Switch to context NAME."""
     contexts.use(name)
-    if (meant := contexts.meant(contexts.load())) != name:
-        terminal.tell(f"{contexts.CHOICE} says {meant}, and that comes first: unset it")
+    if (selected := contexts.meant(contexts.load())) != name:
+        terminal.tell(f"warning: {contexts.CHOICE}={selected} overrides this; unset it")
         return
-    terminal.tell(f"now talking to {name}")
+    terminal.tell(f"switched to context {name}")
 
 
 @context.command()
 @shared
-def show(chosen: Chosen) -> None:
-    """Show the current one, and where its files are."""
-    name, found = contexts.get(chosen.context)
+def show(opts: Chosen) -> None:
+    """Show the current context and where its files are."""
+    name, current = contexts.get(opts.context)
     folder = contexts.context_folder(name)
     row = {
         "name": name,
-        "fleet": found.fleet,
-        "root": found.anchor,
-        "hub": found.hub,
-        "insecure_registries": found.insecure_registries,
+        "fleet": current.fleet,
+        "root": current.anchor,
+        "hub": current.hub,
+        "insecure_registries": current.insecure_registries,
         "folder": str(folder),
     }
-    if chosen.is_json:
-        terminal.show(chosen.data(row))
+    if opts.is_json:
+        terminal.show(opts.data(row))
         return
     for key, value in row.items():
         text = ", ".join(value) if isinstance(value, tuple) else value
@@ -83,13 +83,16 @@ def show(chosen: Chosen) -> None:
 
 @context.command()
 @click.argument("name", shell_complete=completed("contexts"))
-@click.option("--yes", is_flag=True, help="Do not ask.")
+@click.option("--yes", is_flag=True, help="Skip confirmation.")
 def remove(name: str, *, yes: bool) -> None:
-    """Forget NAME with its keys; a fleet whose root key is gone cannot be changed."""
+    """Delete context NAME and its keys.
+
+    A fleet cannot be changed any more once its root key is lost.
+    """
     contexts.get(name)
     if not yes:
         click.confirm(
-            f"Remove {name} and the keys in it for good?", abort=True, err=True
+            f"Permanently delete context {name} and its keys?", abort=True, err=True
         )
     contexts.remove(name)
     terminal.tell(f"removed {name}")
@@ -101,47 +104,50 @@ def remove(name: str, *, yes: bool) -> None:
 @click.option("--hub", "url", required=True, metavar="URL", help="https://host:port")
 @click.option("--root", required=True, help="Fingerprint from `edgectl fleet show`.")
 def add(name: str, fleet: str, url: str, root: str) -> None:
-    """Get to know a fleet that was begun on another machine.
+    """Add a fleet that was created on another machine.
 
-    Nothing but its root's fingerprint is believed. To sign here, make a key with
-    `edgectl key make` and have the fleet's root add it (`edgectl operator add`).
+    Only the root fingerprint is trusted. To sign here, create a key with `edgectl key
+    make` and add it with the fleet's root key (`edgectl operator add`).
     """
     if not names.is_name(fleet):
         raise ConfigError(f"cannot name a fleet {fleet!r}: use {names.NAME_RULE}")
-    at = web.address(url, port=PORT)
-    found = Context(fleet=fleet, anchor=root, hub=str(at))
-    with first_call(), web.Connection(at, tls.unverified_context()) as connection:
+    address = web.address(url, port=PORT)
+    added = Context(fleet=fleet, anchor=root, hub=str(address))
+    with first_call(), web.Connection(address, tls.unverified_context()) as connection:
         envelopes = Hub(connection).trust_since(0)
-    folder = contexts.create_context(name, found)
+    folder = contexts.create_context(name, added)
     try:
-        _learn(folder, found, envelopes)
+        _init_trust_store(folder, added, envelopes)
     except BaseException:
         contexts.remove(name)
         raise
     contexts.use(name)
-    terminal.tell(f"now talking to {name}")
+    terminal.tell(f"switched to context {name}")
 
 
-def _learn(folder: Path, found: Context, envelopes: Iterable[bytes]) -> None:
-    """Begin a memory with the chain of trust documents that the anchor vouches for."""
-    remembered = last_seen.load(folder, found.fleet, found.anchor)
+def _init_trust_store(folder: Path, added: Context, envelopes: Iterable[bytes]) -> None:
+    """Create the trust store from the chain that the root fingerprint verifies."""
+    store = last_seen.load(folder, added.fleet, added.anchor)
     for data in envelopes:
-        verdict = remembered.take(data, time.time())
-        last_seen.demand(verdict, f"the trust document of {found.hub}")
-    if remembered.ledger.trust is None:
-        raise ConfigError(f"cannot add the fleet: {found.hub} was not adopted yet")
-    remembered.save()
+        verdict = store.take(data, time.time())
+        last_seen.demand(verdict, f"the trust document of {added.hub}")
+    if store.ledger.trust is None:
+        raise ConfigError(f"cannot add the fleet: {added.hub} was not adopted yet")
+    store.save()
 
 
 @context.command("insecure-registry")
 @click.argument("registry")
-@click.option("--remove", "is_removal", is_flag=True, help="Ask it over TLS again.")
+@click.option("--remove", "is_removal", is_flag=True, help="Require TLS again.")
 @shared
-def insecure_registry(chosen: Chosen, registry: str, *, is_removal: bool) -> None:
-    """Ask REGISTRY (host:port) without TLS in this context."""
-    name, found = contexts.get(chosen.context)
-    kept = set(found.insecure_registries) - {registry}
-    registries = tuple(sorted(kept if is_removal else kept | {registry}))
+def insecure_registry(opts: Chosen, registry: str, *, is_removal: bool) -> None:
+    """Access REGISTRY (host:port) without TLS.
+
+    This applies to this context only.
+    """
+    name, current = contexts.get(opts.context)
+    others = set(current.insecure_registries) - {registry}
+    registries = tuple(sorted(others if is_removal else others | {registry}))
     contexts.change(
-        name, msgspec.structs.replace(found, insecure_registries=registries)
+        name, msgspec.structs.replace(current, insecure_registries=registries)
     )

@@ -1,4 +1,4 @@
-"""`edgectl cost`: what devices send, receive and write."""
+"""`edgectl cost`: shows devices' network traffic and disk writes."""
 
 import click
 
@@ -10,52 +10,52 @@ from edge.ctl.output.exits import not_found
 
 MONTH = 30 * 24 * 3600.0
 SHORTEST = 600.0
-"""Seconds to go by at least: the first minutes of a device are not like a month."""
-TITLES = ("RECEIVED", "SENT", "A MONTH", "WRITTEN", "A MONTH")
+"""The least data to project from: a device's first minutes are not typical."""
+TITLES = ("RECEIVED", "SENT", "TRAFFIC/MONTH", "WRITTEN", "WRITTEN/MONTH")
 
 
 @click.command()
 @click.argument("node", default="", shell_complete=NODES)
 @shared
-def cost(chosen: Chosen, node: str) -> None:
-    """Show what each device cost in the last day: bytes on the network and on flash.
+def cost(opts: Chosen, node: str) -> None:
+    """Show each device's network traffic and disk writes in the last day.
 
-    With NODE also its workloads, and what Tutti itself says there.
+    With NODE, break them down by workload and show Tutti's own traffic.
     """
-    with open_fleet(chosen.context) as opened:
-        found = opened.hub.costs()
-        names = {each.node for each in found.nodes}
+    with open_fleet(opts.context) as fleet:
+        costs = fleet.hub.costs()
+        names = {each.node for each in costs.nodes}
         if node and node not in names:
-            problem = f"cannot show what {node!r} costs: there is no such device"
+            problem = f"cannot show the cost of {node!r}: there is no such device"
             raise not_found(f"{problem}; see `edgectl get nodes`")
-        now = opened.now()
-    rows = [each for each in found.nodes if node in {"", each.node}]
-    if chosen.is_json:
-        terminal.show(chosen.data(rows))
+        now = fleet.now()
+    rows = [each for each in costs.nodes if node in {"", each.node}]
+    if opts.is_json:
+        terminal.show(opts.data(rows))
     elif node:
-        terminal.show(_one(rows[0], found, now))
+        terminal.show(_format_device(rows[0], costs, now))
     else:
         lines = [(row.node, row.site, *_cells(row, row.measured_for)) for row in rows]
         terminal.show(tables.table(("NODE", "SITE", *TITLES), lines))
 
 
-def _one(row: CostRow, found: Costs, now: float) -> str:
-    """Return a device, its workloads and its features."""
-    all_of_it = ("all of the device", *_cells(row, row.measured_for))
-    parts_of_it = (
+def _format_device(row: CostRow, costs: Costs, now: float) -> str:
+    """Format one device's totals, its workloads, and its traffic by feature."""
+    total = ("device total", *_cells(row, row.measured_for))
+    workloads = (
         (each.workload, *_cells(each, row.measured_for)) for each in row.workloads
     )
-    lines = (all_of_it, *parts_of_it)
+    lines = (total, *workloads)
     measured = units.span(row.measured_for)
     parts = [f"measured over {measured}", tables.table(("", *TITLES), lines)]
-    counted_for = now - found.counted_at
+    counted_for = now - costs.counted_at
     if row.features:
-        said = [
+        features = [
             (name, units.rough(size), _monthly(size, counted_for))
             for name, size in row.features.items()
         ]
-        title = f"what hub and device said to each other in {units.span(counted_for)}"
-        parts += ["", title, tables.table(("FEATURE", "BYTES", "A MONTH"), said)]
+        title = f"traffic between hub and device in the last {units.span(counted_for)}"
+        parts += ["", title, tables.table(("FEATURE", "BYTES", "PER MONTH"), features)]
     return "\n".join(parts)
 
 
@@ -70,5 +70,5 @@ def _cells(cost: CostRow | WorkloadCost, measured_for: float) -> tuple[str, ...]
 
 
 def _monthly(size: float, measured_for: float) -> str:
-    """Return what it comes to in a month, "" where there is nothing to go by."""
+    """Project a size to a month; "" if the measurement is too short."""
     return units.rough(size * MONTH / measured_for) if measured_for >= SHORTEST else ""

@@ -1,4 +1,4 @@
-"""`edgectl dashboard`: the fleet in a browser, here, on a phone or on a wall."""
+"""`edgectl dashboard`: opens the web dashboard, and manages links to it."""
 
 import os
 import webbrowser
@@ -16,28 +16,28 @@ from edge.errors import ConfigError, RequestError
 
 NOT_FOUND = 404
 SCREENS = ("DISPLAY", "WAYLAND_DISPLAY", "BROWSER")
-"""Without one of these there is no browser but one that takes the terminal."""
+"""Without one of these, only a text browser could start, taking over the terminal."""
 SHOWS: dict[str, Shows] = {"wall": "wall", "phone": "all"}
-"""What a link shows, by whom it is for."""
+"""The kind of a link → the pages that it shows."""
 DAY = 24 * 3600.0
 LASTS = {"wall": 365 * DAY, "phone": 30 * DAY}
 
 
 @click.group(invoke_without_command=True)
-@click.option("--no-browser", is_flag=True, help="Only print the link.")
-@click.option("--port", type=click.IntRange(1, 65535), help="Where on 127.0.0.1.")
+@click.option("--no-browser", is_flag=True, help="Print the link without opening it.")
+@click.option("--port", type=click.IntRange(1, 65535), help="Local port to use.")
 @click.option(
     "--link-file",
     type=click.Path(dir_okay=False, path_type=Path),
-    help="Keep a link there that nobody used yet.",
+    help="Keep an unused login link in this file.",
 )
-@click.option("--wall", "kind", flag_value="wall", help="Make a link for a screen.")
-@click.option("--phone", "kind", flag_value="phone", help="Make a link for a phone.")
-@click.option("--name", help="What the link is called (default: wall or phone).")
-@click.option("--for", "lasts", type=LIFETIME, help="How long it is good.")
+@click.option("--wall", "kind", flag_value="wall", help="Create a wall display link.")
+@click.option("--phone", "kind", flag_value="phone", help="Create a phone link.")
+@click.option("--name", help="Name of the link (default: wall or phone).")
+@click.option("--for", "lasts", type=LIFETIME, help="How long the link is valid.")
 @shared
-def dashboard(  # noqa: PLR0913 - where it is shown, for whom, for how long
-    chosen: Chosen,
+def dashboard(  # noqa: PLR0913 - one parameter for each option
+    opts: Chosen,
     *,
     no_browser: bool,
     port: int | None,
@@ -46,96 +46,98 @@ def dashboard(  # noqa: PLR0913 - where it is shown, for whom, for how long
     name: str | None,
     lasts: float | None,
 ) -> None:
-    """Show the fleet in a browser, until Ctrl-C.
+    """Open the web dashboard, and serve it until Ctrl-C.
 
-    The pages come from the hub, over this program's connection to it. The link is good
-    once, and on this machine alone.
+    Pages are proxied from the hub over edgectl's connection. The login link works once,
+    and only on this machine.
 
-    --wall and --phone make links to the hub itself, which shows its pages there if it
-    has an address and a certificate for that. A wall's link is good for 365 days, a
-    phone's for 30, unless it is revoked before.
+    --wall and --phone create links to the hub itself, which needs an address and a
+    certificate for its dashboard. A wall link is valid for 365 days and a phone link
+    for 30, unless it is revoked.
     """
     if click.get_current_context().invoked_subcommand:
         return
-    with open_fleet(chosen.context) as opened:
-        opened.sync_trust()
+    with open_fleet(opts.context) as fleet:
+        fleet.sync_trust()
         if kind:
-            _make(chosen, opened, kind, name or kind, lasts or LASTS[kind])
+            _create_link(opts, fleet, kind, name or kind, lasts or LASTS[kind])
         else:
-            _serve(opened, port, link_file, opens=not no_browser)
+            _serve(fleet, port, link_file, opens=not no_browser)
 
 
 @dashboard.command("links")
 @shared
-def list_links(chosen: Chosen) -> None:
-    """List the links of walls and phones."""
+def list_links(opts: Chosen) -> None:
+    """List the wall and phone links."""
     from edge.ctl.output import tables
 
-    with open_fleet(chosen.context) as opened:
-        found = opened.hub.links()
-    if chosen.is_json:
-        terminal.show(chosen.data(found))
+    with open_fleet(opts.context) as fleet:
+        links = fleet.hub.links()
+    if opts.is_json:
+        terminal.show(opts.data(links))
         return
     rows = (
         (each.name, each.shows, each.operator, tables.moment(each.ends_at))
-        for each in found
+        for each in links
     )
-    terminal.show(tables.table(("NAME", "SHOWS", "MADE BY", "UNTIL"), rows))
+    terminal.show(tables.table(("NAME", "SHOWS", "CREATED BY", "EXPIRES"), rows))
 
 
 @dashboard.command()
 @click.argument("name")
 @shared
-def revoke(chosen: Chosen, name: str) -> None:
-    """End a link; who looks by it sees no more."""
-    with open_fleet(chosen.context) as opened:
-        opened.hub.revoke_link(name)
+def revoke(opts: Chosen, name: str) -> None:
+    """Revoke link NAME; anyone using it loses access."""
+    with open_fleet(opts.context) as fleet:
+        fleet.hub.revoke_link(name)
     terminal.tell(f"revoked the link {name}")
 
 
-def _make(chosen: Chosen, opened: Fleet, kind: str, name: str, lasts: float) -> None:
-    """Have the hub make a link, and print it."""
+def _create_link(
+    opts: Chosen, fleet: Fleet, kind: str, name: str, lasts: float
+) -> None:
+    """Create a link on the hub and print it."""
     from edge.ctl.output import tables
 
-    wish = LinkWish(name=name, shows=SHOWS[kind], lasts=lasts)
-    made = opened.hub.make_link(wish)
-    if chosen.is_json:
-        terminal.show(chosen.data(made))
+    request = LinkWish(name=name, shows=SHOWS[kind], lasts=lasts)
+    link = fleet.hub.make_link(request)
+    if opts.is_json:
+        terminal.show(opts.data(link))
         return
-    terminal.show(made.url)
-    until = f"good until {tables.moment(made.ends_at)}"
-    terminal.tell(f"{until}, or `edgectl dashboard revoke {name}`")
+    terminal.show(link.url)
+    until = f"valid until {tables.moment(link.ends_at)}"
+    terminal.tell(f"{until}; to revoke it: edgectl dashboard revoke {name}")
 
 
 def _serve(
-    opened: Fleet, port: int | None, link_file: Path | None, *, opens: bool
+    fleet: Fleet, port: int | None, link_file: Path | None, *, opens: bool
 ) -> None:
-    """Serve this machine's browsers, and open one."""
+    """Run the local proxy, and open a browser if possible."""
     from edge.ctl.dashboard import server
 
-    def told(link: str) -> None:
+    def write_link(link: str) -> None:
         if link_file is not None:
             files.write(link_file, f"{link}\n".encode())
 
-    _check(opened)
+    _check(fleet)
     opens = opens and any(os.environ.get(each) for each in SCREENS)
-    only = os.getuid() if opens else None
-    serving = server.listen(port, opened.another_hub, told, only)
-    with serving, suppress(KeyboardInterrupt):
-        if not (opens and webbrowser.open(serving.link)):
-            serving.gate.only = None  # whoever reads it here may come by it
-            terminal.show(serving.link)
-        terminal.tell("the fleet can be seen there until Ctrl-C is pressed here")
-        serving.serve_forever()
+    allowed_uid = os.getuid() if opens else None
+    proxy = server.listen(port, fleet.another_hub, write_link, allowed_uid)
+    with proxy, suppress(KeyboardInterrupt):
+        if not (opens and webbrowser.open(proxy.link)):
+            proxy.gate.only = None  # any user who reads the link here may use it
+            terminal.show(proxy.link)
+        terminal.tell("serving the dashboard; press Ctrl-C to stop")
+        proxy.serve_forever()
 
 
-def _check(opened: Fleet) -> None:
-    """Ask for a page, and for the key: threads cannot ask for its passphrase."""
-    _ = opened.operator  # unlocked from here on
+def _check(fleet: Fleet) -> None:
+    """Check that the hub has a dashboard, and unlock the key: threads cannot prompt."""
+    _ = fleet.operator  # unlocked from here on
     try:
-        opened.hub.page("/")
+        fleet.hub.page("/")
     except RequestError as error:
         if error.status != NOT_FOUND:
             raise
-        problem = "cannot show the fleet: its hub is too old to have pages"
+        problem = "cannot open the dashboard: this fleet's hub is too old for it"
         raise ConfigError(f"{problem}; upgrade edge-hub first") from error

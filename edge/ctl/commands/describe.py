@@ -1,4 +1,4 @@
-"""`edgectl describe`: all there is to know of one device, or of one deployment."""
+"""`edgectl describe`: shows the details of one device or deployment."""
 
 import time
 from collections.abc import Iterable, Iterator, Sequence
@@ -18,76 +18,77 @@ from edge.model import Workload
 
 @click.group()
 def describe() -> None:
-    """Show all about one device or deployment."""
+    """Show a device or deployment in detail."""
 
 
 @describe.command()
 @click.argument("name", shell_complete=NODES)
 @shared
-def node(chosen: Chosen, name: str) -> None:
-    """Show all the hub knows of device NAME."""
-    with open_fleet(chosen.context) as opened:
-        found = [row for row in opened.hub.nodes() if row.name == name]
-        if not found:
+def node(opts: Chosen, name: str) -> None:
+    """Show the details of device NAME."""
+    with open_fleet(opts.context) as fleet:
+        matches = [row for row in fleet.hub.nodes() if row.name == name]
+        if not matches:
             raise not_found(f"cannot find node {name!r}; see `edgectl get nodes`")
-        replicas = [row for row in opened.hub.replicas() if row.node == name]
-    if chosen.is_json:
+        replicas = [row for row in fleet.hub.replicas() if row.node == name]
+    if opts.is_json:
         runs = [tables.replica(row) for row in replicas]
-        terminal.show(chosen.data({"node": found[0], "replicas": runs}))
+        terminal.show(opts.data({"node": matches[0], "replicas": runs}))
     else:
-        terminal.show(_node(found[0], replicas, time.time()))
+        terminal.show(_format_node(matches[0], replicas, time.time()))
 
 
 @describe.command()
 @click.argument("name", shell_complete=DEPLOYMENTS)
 @shared
-def deployment(chosen: Chosen, name: str) -> None:
-    """Show what operators signed as deployment NAME, and how it does."""
-    with open_fleet(chosen.context) as opened:
-        opened.sync_trust()
-        opened.fetch(f"deployment/{name}")
-        opened.warn()
-        found = opened.ledger.deployments.get(name)
-        if found is None:
+def deployment(opts: Chosen, name: str) -> None:
+    """Show the configuration and status of deployment NAME."""
+    with open_fleet(opts.context) as fleet:
+        fleet.sync_trust()
+        fleet.fetch(f"deployment/{name}")
+        fleet.warn()
+        signed = fleet.ledger.deployments.get(name)
+        if signed is None:
             problem = f"cannot find deployment {name!r}"
             raise not_found(f"{problem}; see `edgectl get deployments`")
-        status, _ = opened.hub.status(name)
-        assert status is not None  # noqa: S101 - only an ETag gets no answer
-        keys = opened.ledger.signed.get(found.stream, frozenset())
-        signers = sorted(opened.ledger.operators[key].name for key in keys)
-    if chosen.is_json:
+        status, _ = fleet.hub.status(name)
+        assert status is not None  # noqa: S101 - None needs an ETag
+        keys = fleet.ledger.signed.get(signed.stream, frozenset())
+        signers = sorted(fleet.ledger.operators[key].name for key in keys)
+    if opts.is_json:
         runs = [tables.replica(row) for row in status.replicas]
         unplaced = [each.problem for each in status.unplaced]
-        shown = {"deployment": found, "operators": signers, "replicas": runs}
-        terminal.show(chosen.data({**shown, "unplaced": unplaced}))
+        summary = {"deployment": signed, "operators": signers, "replicas": runs}
+        terminal.show(opts.data({**summary, "unplaced": unplaced}))
     else:
-        terminal.show(_deployment(found, signers, status, time.time()))
+        terminal.show(_format_deployment(signed, signers, status, time.time()))
 
 
-def _deployment(
-    found: Deployment, signers: Sequence[str], status: Status, now: float
+def _format_deployment(
+    signed: Deployment, signers: Sequence[str], status: Status, now: float
 ) -> str:
-    who = f"{tables.moment(found.issued_at)} by {', '.join(signers)}"
-    rollout = found.rollout.strategy if found.rollout else ""
+    signature = f"{tables.moment(signed.issued_at)} by {', '.join(signers)}"
+    rollout = signed.rollout.strategy if signed.rollout else ""
     lines = [
         *_pairs(
-            ("name", found.name),
-            ("version", str(found.version)),
-            ("signed", who),
-            ("scope", found.scope),
-            ("rollout", rollout and f"{rollout}; edgectl rollout status {found.name}"),
+            ("name", signed.name),
+            ("revision", str(signed.version)),
+            ("signed", signature),
+            ("scope", signed.scope),
+            ("rollout", rollout and f"{rollout}; edgectl rollout status {signed.name}"),
         ),
-        *(line for each in found.workloads for line in _workload(each)),
-        *(f"! {each.problem}" for each in status.unplaced),
+        *(line for each in signed.workloads for line in _workload_lines(each)),
+        *(f"warning: {each.problem}" for each in status.unplaced),
     ]
     return "\n".join((*lines, "", tables.replicas(status.replicas, now)))
 
 
-def _workload(found: Workload) -> Iterator[str]:
-    """Yield its image, and every field that says something."""
-    yield f"workload {found.name}: {difference.image(found.disk or found.image)}"
-    bare = Workload(name=found.name, image=found.image, disk=found.disk)
-    for field in difference.fields(bare, found):
+def _workload_lines(workload: Workload) -> Iterator[str]:
+    """Yield a workload's image and every field that differs from its default."""
+    image = difference.image(workload.disk or workload.image)
+    yield f"workload {workload.name}: {image}"
+    bare = Workload(name=workload.name, image=workload.image, disk=workload.disk)
+    for field in difference.fields(bare, workload):
         yield f"  {field.path} = {field.after or 'nothing'}"
 
 
@@ -95,7 +96,7 @@ def _pairs(*pairs: tuple[str, str]) -> Iterable[str]:
     return (f"{key:12} {value}" for key, value in pairs if value)
 
 
-def _node(row: NodeRow, replicas: list[ReplicaRow], now: float) -> str:
+def _format_node(row: NodeRow, replicas: list[ReplicaRow], now: float) -> str:
     seen = f"{tables.age(row.last_seen, now)} ago" if row.last_seen else "never"
     pairs = [
         ("name", row.name),
@@ -105,7 +106,7 @@ def _node(row: NodeRow, replicas: list[ReplicaRow], now: float) -> str:
         ("labels", tables.labels(row.labels)),
         ("scheduling", row.scheduling),
         ("approved", "by an operator" if row.node_version else _by_token(row)),
-        ("joined by", row.voucher),
+        ("join token", row.voucher),
         ("address", row.address),
         ("last seen", seen),
         ("hardware", tables.hardware(row)),

@@ -1,4 +1,4 @@
-"""`edgectl exec`: a command in a container, wherever it runs."""
+"""`edgectl exec`: runs a command in a container on any device."""
 
 import os
 import sys
@@ -17,43 +17,43 @@ from edge.remote.bodies import Execute
 
 
 @click.command("exec", context_settings={"allow_interspersed_args": False})
-@click.option("--stdin", "-i", "has_input", is_flag=True, help="Pass this input on.")
-@click.option("--tty", "-t", "has_terminal", is_flag=True, help="Give it a terminal.")
+@click.option("--stdin", "-i", "has_input", is_flag=True, help="Pass stdin to it.")
+@click.option("--tty", "-t", "has_terminal", is_flag=True, help="Allocate a terminal.")
 @click.argument("workload", shell_complete=DEPLOYMENTS)
 @click.argument("command", nargs=-1, metavar="-- COMMAND…")
 @shared
 def execute(
-    chosen: Chosen,
+    opts: Chosen,
     workload: str,
     command: tuple[str, ...],
     *,
     has_input: bool,
     has_terminal: bool,
 ) -> int:
-    """Run COMMAND in a container of WORKLOAD, and end as it ends.
+    """Run COMMAND in a container of WORKLOAD, and exit with its code.
 
-    WORKLOAD is a deployment, a workload or a replica: web, web/nginx, web/nginx.2.
-    With -it you have a shell: `edgectl exec -it web -- sh`. Nobody on the way can read
-    along. Without COMMAND, open the console of a virtual machine; Ctrl-] leaves it.
+    WORKLOAD is a deployment, a workload or a replica: web, web/nginx, web/nginx.2. For
+    a shell, use `edgectl exec -it web -- sh`. The session is encrypted end to end.
+    Without COMMAND, open the console of a virtual machine; Ctrl-] exits it.
     """
     if has_terminal and not (sys.stdin.isatty() and has_input):
-        problem = "cannot give a terminal without one here; leave -t out, or add -i"
+        problem = "cannot allocate a terminal: -t needs -i and a terminal on stdin"
         raise Ended(Exit.USAGE, problem)
-    words = command[1:] if command[:1] == ("--",) else command
-    with open_fleet(chosen.context) as opened:
-        opened.ask_ahead(*paths.reaching(workload), calls=1)
-        row = targets.one(calling.replicas(opened, workload), workload)
-        if not words:
-            _check_console(opened, row)
-            words, has_input, has_terminal = (CONSOLE,), True, sys.stdin.isatty()
+    argv = command[1:] if command[:1] == ("--",) else command
+    with open_fleet(opts.context) as fleet:
+        fleet.ask_ahead(*paths.reaching(workload), calls=1)
+        row = targets.one(calling.replicas(fleet, workload), workload)
+        if not argv:
+            _check_console(fleet, row)
+            argv, has_input, has_terminal = (CONSOLE,), True, sys.stdin.isatty()
         body = Execute(
             slot=row.slot,
-            command=words,
+            command=argv,
             terminal=console.size() if has_terminal else None,
             kind=os.environ.get("TERM", "") if has_terminal else "",
             has_input=has_input,
         )
-        with calling.call(opened, row.node, "exec", body) as stream:
+        with calling.call(fleet, row.node, "exec", body) as stream:
             if has_terminal:
                 console.follow_size(stream)
             with console.raw() if has_terminal else nullcontext():
@@ -62,12 +62,12 @@ def execute(
                 return console.show(stream, is_raw=has_terminal)
 
 
-def _check_console(opened: Fleet, row: ReplicaRow) -> None:
+def _check_console(fleet: Fleet, row: ReplicaRow) -> None:
     """Raise unless a replica is a virtual machine."""
-    opened.fetch(f"deployment/{row.deployment}")
-    signed = opened.ledger.deployments.get(row.deployment)
+    fleet.fetch(f"deployment/{row.deployment}")
+    signed = fleet.ledger.deployments.get(row.deployment)
     workloads = signed.workloads if signed else ()
     if not any(each.disk for each in workloads if each.name == row.workload):
-        problem = f"cannot open a console of {row.slot}: it is no virtual machine"
+        problem = f"cannot open a console of {row.slot}: it is not a virtual machine"
         advice = f"name a command, as in `edgectl exec -it {row.slot} -- sh`"
         raise Ended(Exit.USAGE, f"{problem}; {advice}")

@@ -1,4 +1,4 @@
-"""`edgectl fleet` and `edgectl trust`: begin a fleet, and show whom it trusts."""
+"""`edgectl fleet` and `edgectl trust`: create a fleet and show its trusted keys."""
 
 import time
 
@@ -16,26 +16,31 @@ from edge.errors import EdgeError
 
 @click.group()
 def fleet() -> None:
-    """Begin a fleet; show it."""
+    """Create a fleet or show its details."""
 
 
 @fleet.command()
 @click.argument("name")
-@click.option("--no-passphrase", is_flag=True, help="Leave the keys unprotected.")
-@click.option("--operator", default="operator", help="What to call its operator.")
+@click.option("--no-passphrase", is_flag=True, help="Store the keys unencrypted.")
+@click.option("--operator", default="operator", help="Name of the first operator.")
 @click.option(
     "--expires",
     type=LIFETIME,
     default=trust_chain.OPERATOR_FOR,
-    help="How long root lets the operator sign; 365d unless given.",
+    help="Lifetime of the operator's key (default: 365d).",
 )
-@click.option("--hub", help="Adopt the hub at this address as well …")
-@click.option("--fingerprint", help="… which showed this at its installation …")
-@click.option("--site", type=NAME, help="… and print the command for devices there.")
-@click.option("--uses", type=click.IntRange(1), default=1, help="How many; 1.")
+@click.option("--hub", help="Also adopt the hub at this URL.")
+@click.option("--fingerprint", help="The hub's fingerprint, from its installation.")
+@click.option("--site", type=NAME, help="Also print a join command for this site.")
+@click.option(
+    "--uses",
+    type=click.IntRange(1),
+    default=1,
+    help="How many devices may join (default: 1).",
+)
 @shared
 def init(  # noqa: PLR0913 - a fleet, its hub and its first devices in one go
-    chosen: Chosen,
+    opts: Chosen,
     name: str,
     operator: str,
     expires: float,
@@ -46,19 +51,19 @@ def init(  # noqa: PLR0913 - a fleet, its hub and its first devices in one go
     site: str | None,
     uses: int,
 ) -> None:
-    """Begin fleet NAME: root key, operator key, first trust document.
+    """Create fleet NAME with a root key and an operator key.
 
-    With --hub, --fingerprint and --site this is all that an operator does before the
-    first devices join: `hub adopt` and `token create --print-join-command` follow.
+    With --hub, --fingerprint and --site, this also runs `hub adopt` and `token create
+    --print-join-command`, so that the first devices can join at once.
     """
-    _check_together(chosen, hub, fingerprint, site)
-    context = chosen.context or name
+    _check_together(opts, hub, fingerprint, site)
+    context = opts.context or name
     founding.check_free(context)
     passphrase = None
     if not no_passphrase:
         passphrase = keys.new_passphrase("the root and operator keys")
     now = time.time()
-    made = founding.create(
+    created = founding.create(
         Founding(
             fleet=name,
             context=context,
@@ -68,83 +73,83 @@ def init(  # noqa: PLR0913 - a fleet, its hub and its first devices in one go
         ),
         now,
     )
-    with open_fleet(context) as opened:
-        folder = opened.folder
+    with open_fleet(context) as fleet:
+        folder = fleet.folder
     if no_passphrase:
-        terminal.tell(f"the keys in {folder} have no passphrase")
+        terminal.tell(f"warning: the keys in {folder} have no passphrase")
     backup = f"keep a copy of {folder / 'root.key'} off this machine"
-    terminal.tell(f"fleet {name} begins; {backup}")
+    terminal.tell(f"created fleet {name}; {backup}")
     if hub and fingerprint:
         with keys.said_once(passphrase):
-            _go_on(context, hub, fingerprint, site, uses)
+            _adopt_and_invite(context, hub, fingerprint, site, uses)
         return
     terminal.tell("next: edgectl hub adopt https://HUB:8443 --fingerprint …")
-    if chosen.is_json:
-        shown = {"fleet": name, "context": context, "root": made.anchor}
-        terminal.show(chosen.data({**shown, "folder": str(folder)}))
+    if opts.is_json:
+        summary = {"fleet": name, "context": context, "root": created.anchor}
+        terminal.show(opts.data({**summary, "folder": str(folder)}))
     else:
-        terminal.show(made.anchor)
+        terminal.show(created.anchor)
 
 
 def _check_together(
-    chosen: Chosen, hub: str | None, fingerprint: str | None, site: str | None
+    opts: Chosen, hub: str | None, fingerprint: str | None, site: str | None
 ) -> None:
-    """Refuse half of what adopting takes, before any key is made."""
+    """Reject incomplete hub options before any key is created."""
     if bool(hub) != bool(fingerprint) or (site and not hub):
-        raise click.UsageError("--hub and --fingerprint go together, --site with both")
-    if hub and chosen.is_json:
-        raise click.UsageError("-o json shows a fleet alone: leave out --hub")
+        raise click.UsageError("use --hub with --fingerprint; --site needs both")
+    if hub and opts.is_json:
+        raise click.UsageError("-o json cannot be combined with --hub")
 
 
-def _go_on(
+def _adopt_and_invite(
     context: str, hub: str, fingerprint: str, site: str | None, uses: int
 ) -> None:
-    """Do what comes next in every new fleet, as the commands for it would."""
+    """Run `hub adopt`, and `token create` if a site is given."""
     from edge.ctl.commands.hub import adopt
     from edge.ctl.commands.token import create
 
     at = ("--context", context)
-    following = "hub adopt"
+    next_command = "hub adopt"
     try:
         adopt.main([hub, "--fingerprint", fingerprint, *at], standalone_mode=False)
-        following = "token create"
+        next_command = "token create"
         if site:
-            words = ("--site", site, "--uses", str(uses), "--print-join-command")
-            create.main([*words, *at], standalone_mode=False)
+            arguments = ("--site", site, "--uses", str(uses), "--print-join-command")
+            create.main([*arguments, *at], standalone_mode=False)
     except EdgeError:
-        terminal.tell(f"the fleet is there; go on with `edgectl {following}`")
+        terminal.tell(f"the fleet was created; continue with `edgectl {next_command}`")
         raise
 
 
 @fleet.command()
 @shared
-def show(chosen: Chosen) -> None:
-    """Show the fleet's fingerprint, and where its hub is."""
-    with open_fleet(chosen.context) as opened:
-        trust = opened.trust
+def show(opts: Chosen) -> None:
+    """Show the fleet's root fingerprint and its hub."""
+    with open_fleet(opts.context) as fleet:
+        trust = fleet.trust
         row = {
-            "fleet": opened.context.fleet,
-            "context": opened.name,
-            "root": opened.context.anchor,
+            "fleet": fleet.context.fleet,
+            "context": fleet.name,
+            "root": fleet.context.anchor,
             "hub": next((hub.url for hub in trust.hubs), ""),
             "broker": next((hub.broker for hub in trust.hubs), ""),
             "trust": trust.version,
-            "folder": str(opened.folder),
+            "folder": str(fleet.folder),
         }
-    _print(chosen, row)
+    _print(opts, row)
 
 
 @click.group()
 def trust() -> None:
-    """Show who the fleet trusts."""
+    """Show the keys that the fleet trusts."""
 
 
 @trust.command("show")
 @shared
-def show_trust(chosen: Chosen) -> None:
-    """Show the newest trust document this machine holds."""
-    with open_fleet(chosen.context) as opened:
-        document = opened.trust
+def show_trust(opts: Chosen) -> None:
+    """Show the newest trust document on this machine."""
+    with open_fleet(opts.context) as fleet:
+        document = fleet.trust
     row = {
         "fleet": document.fleet,
         "version": document.version,
@@ -154,37 +159,37 @@ def show_trust(chosen: Chosen) -> None:
         "root_threshold": document.root.threshold,
         "operators": [
             {
-                "name": each.name,
-                "key": each.key,
-                "expires_at": each.expires_at,
-                "scope": tables.scope(each.scope),
+                "name": operator.name,
+                "key": operator.key,
+                "expires_at": operator.expires_at,
+                "scope": tables.scope(operator.scope),
             }
-            for each in document.operators
+            for operator in document.operators
         ],
         "hubs": [
-            {"key": each.key, "url": each.url, "broker": each.broker}
-            for each in document.hubs
+            {"key": operator.key, "url": operator.url, "broker": operator.broker}
+            for operator in document.hubs
         ],
     }
-    if chosen.is_json:
-        terminal.show(chosen.data(row))
+    if opts.is_json:
+        terminal.show(opts.data(row))
         return
     issued = tables.moment(document.issued_at)
-    terminal.show(f"fleet {document.fleet}, version {document.version} of {issued}")
+    terminal.show(f"fleet {document.fleet}, version {document.version}, {issued}")
     for key in document.root.keys:
         terminal.show(f"root      {key}")
-    for each in document.operators:
-        until = tables.moment(each.expires_at)
-        terminal.show(f"operator  {each.key}  {each.name}, until {until}")
-        if each.scope != Scope():
-            terminal.show(f"          {tables.scope(each.scope)}")
+    for operator in document.operators:
+        until = tables.moment(operator.expires_at)
+        terminal.show(f"operator  {operator.key}  {operator.name}, until {until}")
+        if operator.scope != Scope():
+            terminal.show(f"          {tables.scope(operator.scope)}")
     for hub in document.hubs:
         terminal.show(f"hub       {hub.key}  {hub.url}, broker {hub.broker}")
 
 
-def _print(chosen: Chosen, row: dict[str, object]) -> None:
-    if chosen.is_json:
-        terminal.show(chosen.data(row))
+def _print(opts: Chosen, row: dict[str, object]) -> None:
+    if opts.is_json:
+        terminal.show(opts.data(row))
         return
     for key, value in row.items():
         terminal.show(f"{key:10} {value or tables.NOTHING}")

@@ -1,4 +1,4 @@
-"""`edgectl hub`: root signs a hub into the fleet, and brings a lost one back."""
+"""`edgectl hub`: adopts a hub into the fleet, or restores a lost one."""
 
 import re
 import time
@@ -32,8 +32,8 @@ BYTE = "[0-9a-fA-F]{2}"
 PROOF = re.compile(rf"({BYTE}(?::?{BYTE}){{31}})(?::(.{{1,128}}))?")
 
 
-class _Found(Struct, frozen=True, kw_only=True):
-    """A hub, and what it takes to sign it in."""
+class _Adoption(Struct, frozen=True, kw_only=True):
+    """A hub and what is needed to adopt it."""
 
     word: HubWord
     site: HubSite
@@ -45,13 +45,13 @@ proof = click.option(
     "--fingerprint",
     required=True,
     metavar="FINGERPRINT[:CODE]",
-    help="As `edge-hub init` showed it.",
+    help="As printed by `edge-hub init`.",
 )
 
 
 @click.group()
 def hub() -> None:
-    """Sign a hub into the fleet."""
+    """Add a hub to the fleet, or restore one."""
 
 
 @hub.command()
@@ -59,32 +59,34 @@ def hub() -> None:
 @proof
 @root_key
 @shared
-def adopt(chosen: Chosen, url: str, fingerprint: str, root_key: Path | None) -> None:
-    """Let the hub at URL decide where things run, within what operators sign.
+def adopt(opts: Chosen, url: str, fingerprint: str, root_key: Path | None) -> None:
+    """Add the hub at URL to the fleet.
 
-    Devices look for the hub at URL: type a name if it has one, or else an address that
-    they reach. Run it again when the hub has another address, broker or certificate
-    authority.
+    The hub may then schedule the fleet's signed deployments. Devices connect to URL, so
+    use a host name if there is one, or else an address that they can reach. Run this
+    again when the hub's address, broker or certificate authority changes.
     """
     expected, code = parse_proof(fingerprint)
-    at = web.address(url, port=PORT)
-    with open_fleet(chosen.context) as opened:
-        with first_call(), _pinned(at, expected) as connection:
-            word = Hub(connection).word()
-        _check(word, at, opened.context.fleet)
-        site = _site(word, at)
-        found = _Found(word=word, site=site, code=code, root_key=root_key)
-        with web.Connection(at, tls.client_context(word.ca.encode())) as connection:
-            if _is_certified(connection, word):
-                _adopt(opened, Hub(connection), found)
+    address = web.address(url, port=PORT)
+    with open_fleet(opts.context) as fleet:
+        with first_call(), _pinned_connection(address, expected) as connection:
+            info = Hub(connection).word()
+        _check(info, address, fleet.context.fleet)
+        site = _site(info, address)
+        adoption = _Adoption(word=info, site=site, code=code, root_key=root_key)
+        with web.Connection(
+            address, tls.client_context(info.ca.encode())
+        ) as connection:
+            if _is_certified(connection, info):
+                _adopt(fleet, Hub(connection), adoption)
             else:
-                with _pinned(at, expected) as pinned:
-                    _adopt(opened, Hub(pinned), found)
+                with _pinned_connection(address, expected) as pinned:
+                    _adopt(fleet, Hub(pinned), adoption)
                 _await_certificate(connection)
-            _keep_keys(opened, Hub(connection), root_key)
-        _settle(opened, at)
-    terminal.tell(f"adopted {site.url}, in trust document {opened.trust.version}")
-    _show(chosen, site, opened.trust.version)
+            _back_up_keys(fleet, Hub(connection), root_key)
+        _save_hub_address(fleet, address)
+    terminal.tell(f"adopted {site.url} (trust version {fleet.trust.version})")
+    _show(opts, site, fleet.trust.version)
 
 
 @hub.command()
@@ -92,69 +94,74 @@ def adopt(chosen: Chosen, url: str, fingerprint: str, root_key: Path | None) -> 
 @proof
 @root_key
 @shared
-def restore(chosen: Chosen, url: str, fingerprint: str, root_key: Path | None) -> None:
-    """Make the new hub at URL the one that was lost without a backup.
+def restore(opts: Chosen, url: str, fingerprint: str, root_key: Path | None) -> None:
+    """Restore a lost hub, without a backup, on the new hub at URL.
 
-    It gets the lost one's keys, which only the root key opens, so devices know it. They
-    come back by themselves and hand in what it lost.
+    The new hub gets the lost one's keys, which only the root key can decrypt, so
+    devices recognise it. They reconnect by themselves and upload the lost state.
     """
     expected, code = parse_proof(fingerprint)
-    at = web.address(url, port=PORT)
-    with open_fleet(chosen.context) as opened:
-        keys = _lost_keys(opened, root_key)
-        with first_call(), _pinned(at, expected) as connection:
-            word = Hub(connection).word()
-            _check(word, at, opened.context.fleet)
-            site = msgspec.structs.replace(_site(word, at), key=keys.public)
-            if word.key != keys.public:
-                _refuse_adopted(word, at)
-                chain = (*opened.memory.chain, *_moved(opened, site, root_key))
+    address = web.address(url, port=PORT)
+    with open_fleet(opts.context) as fleet:
+        keys = _lost_keys(fleet, root_key)
+        with first_call(), _pinned_connection(address, expected) as connection:
+            info = Hub(connection).word()
+            _check(info, address, fleet.context.fleet)
+            site = msgspec.structs.replace(_site(info, address), key=keys.public)
+            if info.key != keys.public:
+                _refuse_adopted(info, address)
+                chain = (
+                    *fleet.memory.chain,
+                    *_sign_new_address(fleet, site, root_key),
+                )
                 Hub(connection).post(chain, code, keys.text)
-                for sealed in chain[len(opened.memory.chain) :]:
-                    opened.keep(sealed)
-        _await_start(opened, at)
-        _settle(opened, at)
-    terminal.tell(f"restored the hub at {site.url}; devices hand in what it lost")
+                for sealed in chain[len(fleet.memory.chain) :]:
+                    fleet.keep(sealed)
+        _await_start(fleet, address)
+        _save_hub_address(fleet, address)
+    terminal.tell(f"restored the hub at {site.url}; devices upload the lost state")
     terminal.tell("watch it with: edgectl events --follow")
-    _show(chosen, site, opened.trust.version)
+    _show(opts, site, fleet.trust.version)
 
 
-def _lost_keys(opened: Fleet, root_key: Path | None) -> HubKeys:
-    """Return the keys of the hub that root named last."""
-    keys = hubkeys.unseal(opened.trust.ca, opened.root(root_key))
-    if keys is None or all(each.key != keys.public for each in opened.trust.hubs):
+def _lost_keys(fleet: Fleet, root_key: Path | None) -> HubKeys:
+    """Decrypt the keys of the most recently adopted hub."""
+    keys = hubkeys.unseal(fleet.trust.ca, fleet.root(root_key))
+    if keys is None or all(each.key != keys.public for each in fleet.trust.hubs):
         problem = "cannot restore the hub: its keys are not in the trust document"
-        advice = "restore its backup, or adopt a new hub and let the devices join anew"
+        advice = "restore its backup, or adopt a new hub and let the devices join again"
         raise ConfigError(f"{problem}; {advice}")
     return keys
 
 
-def _refuse_adopted(word: HubWord, at: web.Address) -> None:
-    if word.adopted:
-        problem = f"cannot restore the hub at {at}: this one is adopted already"
+def _refuse_adopted(info: HubWord, address: web.Address) -> None:
+    if info.adopted:
+        problem = f"cannot restore the hub at {address}: this one is adopted already"
         advice = "move its folder aside and make a new one with `edge-hub init`"
         raise Ended(Exit.NOT_ALLOWED, f"{problem}; {advice}")
 
 
-def _moved(opened: Fleet, site: HubSite, root_key: Path | None) -> tuple[bytes, ...]:
-    """Return what root signs when the hub is now somewhere else."""
-    if opened.trust.hubs == (site,):
+def _sign_new_address(
+    fleet: Fleet, site: HubSite, root_key: Path | None
+) -> tuple[bytes, ...]:
+    """Return a signed trust document if the hub's address has changed."""
+    if fleet.trust.hubs == (site,):
         return ()
-    version = opened.memory.next_version("trust")
-    made = trust_chain.with_hub(
-        opened.trust, site, opened.trust.ca, version, opened.now()
+    version = fleet.memory.next_version("trust")
+    document = trust_chain.with_hub(
+        fleet.trust, site, fleet.trust.ca, version, fleet.now()
     )
-    opened.memory.reserve(made)
-    return (documents.sign(made, opened.root(root_key)),)
+    fleet.memory.reserve(document)
+    return (documents.sign(document, fleet.root(root_key)),)
 
 
-def _await_start(opened: Fleet, at: web.Address) -> None:
-    """Wait until the hub has started with its keys; its certificate is another then."""
-    context = tls.client_context(opened.trust.ca.encode())
+def _await_start(fleet: Fleet, address: web.Address) -> None:
+    """Wait until the hub has restarted with the restored keys and a new certificate."""
+    context = tls.client_context(fleet.trust.ca.encode())
     until = time.monotonic() + START_WITHIN
     while True:
         try:
-            with web.Connection(at, context) as connection:
+            with web.Connection(address, context) as connection:
                 if Hub(connection).word().adopted:
                     return
         except (TrustError, Unreachable):
@@ -163,17 +170,17 @@ def _await_start(opened: Fleet, at: web.Address) -> None:
         time.sleep(LOOK_EVERY)
 
 
-def _settle(opened: Fleet, at: web.Address) -> None:
-    changed = msgspec.structs.replace(opened.context, hub=str(at))
-    contexts.change(opened.name, changed)
+def _save_hub_address(fleet: Fleet, address: web.Address) -> None:
+    changed = msgspec.structs.replace(fleet.context, hub=str(address))
+    contexts.change(fleet.name, changed)
 
 
-def _show(chosen: Chosen, site: HubSite, version: int) -> None:
-    shown = {"hub": site.key, "url": site.url, "broker": site.broker}
-    if chosen.is_json:
-        terminal.show(chosen.data({**shown, "trust": version}))
+def _show(opts: Chosen, site: HubSite, version: int) -> None:
+    fields = {"hub": site.key, "url": site.url, "broker": site.broker}
+    if opts.is_json:
+        terminal.show(opts.data({**fields, "trust": version}))
         return
-    for key, value in shown.items():
+    for key, value in fields.items():
         terminal.show(f"{key:10} {value}")
 
 
@@ -186,31 +193,33 @@ def parse_proof(text: str) -> tuple[str, str]:
     return match[1].replace(":", "").lower(), match[2] or ""
 
 
-def _pinned(at: web.Address, expected: str) -> web.Connection:
-    certificate = tls.peer_certificate(at.host, at.port, timeout=CERTIFICATE_WITHIN)
-    return web.Connection(at, tls.pinned_context(certificate, expected))
+def _pinned_connection(address: web.Address, expected: str) -> web.Connection:
+    certificate = tls.peer_certificate(
+        address.host, address.port, timeout=CERTIFICATE_WITHIN
+    )
+    return web.Connection(address, tls.pinned_context(certificate, expected))
 
 
-def _check(word: HubWord, at: web.Address, fleet: str) -> None:
-    """Refuse a hub that is someone else's."""
-    if word.adopted and word.fleet != fleet:
-        problem = f"cannot adopt {at}: it belongs to fleet {word.fleet!r}"
+def _check(info: HubWord, address: web.Address, fleet: str) -> None:
+    """Reject a hub that belongs to another fleet."""
+    if info.adopted and info.fleet != fleet:
+        problem = f"cannot adopt {address}: it belongs to fleet {info.fleet!r}"
         raise Ended(Exit.NOT_ALLOWED, problem)
-    if not is_key(word.key):
-        raise WireError(f"cannot adopt {at}: its key {word.key[:60]!r} is none")
+    if not is_key(info.key):
+        raise WireError(f"cannot adopt {address}: its key {info.key[:60]!r} is invalid")
 
 
-def _is_certified(connection: web.Connection, word: HubWord) -> bool:
-    """Return whether the hub's certificate is good for this very address.
+def _is_certified(connection: web.Connection, info: HubWord) -> bool:
+    """Return whether the hub's certificate is valid for this address.
 
-    A hub that takes up names does so once root has signed them.
+    A hub that learns names adds one to its certificate once root has signed it.
     """
     try:
         connection.open()
     except TrustError as error:
         if getattr(error.__cause__, "verify_code", 0) not in OTHER_NAME:
             raise
-        if word.learns_names:
+        if info.learns_names:
             return False
         advice = f"start the hub with --url {connection.at}"
         raise TrustError(error.reason, f"{error}; {advice}") from error
@@ -218,7 +227,7 @@ def _is_certified(connection: web.Connection, word: HubWord) -> bool:
 
 
 def _await_certificate(connection: web.Connection) -> None:
-    """Wait until the hub shows a certificate for the name that root signed."""
+    """Wait until the hub presents a certificate for the name that root signed."""
     until = time.monotonic() + CERTIFICATE_WITHIN
     while True:
         try:
@@ -231,58 +240,58 @@ def _await_certificate(connection: web.Connection) -> None:
             return
 
 
-def _site(word: HubWord, at: web.Address) -> HubSite:
-    """Return the hub as root will name it."""
-    is_worth_it = signed_address.is_name(word.url) and word.url != str(at)
-    is_good = is_worth_it and _leads_to(word)
-    url, broker = signed_address.choose(str(at), word, is_word_good=is_good)
-    return HubSite(key=word.key, url=url, broker=broker)
+def _site(info: HubWord, address: web.Address) -> HubSite:
+    """Return the hub's entry for the trust document."""
+    should_probe = signed_address.is_name(info.url) and info.url != str(address)
+    is_reachable = should_probe and _answers_at_own_url(info)
+    url, broker = signed_address.choose(str(address), info, is_word_good=is_reachable)
+    return HubSite(key=info.key, url=url, broker=broker)
 
 
-def _leads_to(word: HubWord) -> bool:
-    """Return whether the hub answers where it says that it is."""
-    context = tls.client_context(word.ca.encode())
+def _answers_at_own_url(info: HubWord) -> bool:
+    """Return whether the hub answers at its advertised URL."""
+    context = tls.client_context(info.ca.encode())
     try:
-        with web.Connection(web.address(word.url, port=PORT), context) as connection:
+        with web.Connection(web.address(info.url, port=PORT), context) as connection:
             connection.open()
     except EdgeError:
         return False
     return True
 
 
-def _adopt(opened: Fleet, hub: Hub, found: _Found) -> None:
-    """Sign and hand in, unless root says just that already."""
-    word = found.word
-    if word.adopted:
-        opened.learn(hub.trust_since(opened.trust.version))
-    trust = opened.trust
-    is_same_ca = hubkeys.certificate(trust.ca).strip() == word.ca.strip()
-    if word.adopted and trust.hubs == (found.site,) and is_same_ca:
+def _adopt(fleet: Fleet, hub: Hub, adoption: _Adoption) -> None:
+    """Sign and submit a trust document that names the hub, unless nothing changes."""
+    info = adoption.word
+    if info.adopted:
+        fleet.learn(hub.trust_since(fleet.trust.version))
+    trust = fleet.trust
+    is_same_ca = hubkeys.certificate(trust.ca).strip() == info.ca.strip()
+    if info.adopted and trust.hubs == (adoption.site,) and is_same_ca:
         return
-    signer = opened.root(found.root_key)
-    version = opened.memory.next_version("trust")
-    ca = trust.ca if is_same_ca else word.ca
-    made = trust_chain.with_hub(trust, found.site, ca, version, opened.now())
-    sealed = documents.sign(made, signer)
-    # A hub that belongs to nobody wants the chain from its beginning.
-    before = () if word.adopted else tuple(opened.memory.chain)
-    opened.memory.reserve(made)
-    hub.post((*before, sealed), found.code)
-    opened.keep(sealed)
+    signer = fleet.root(adoption.root_key)
+    version = fleet.memory.next_version("trust")
+    ca = trust.ca if is_same_ca else info.ca
+    document = trust_chain.with_hub(trust, adoption.site, ca, version, fleet.now())
+    sealed = documents.sign(document, signer)
+    # A hub that was never adopted needs the whole chain.
+    before = () if info.adopted else tuple(fleet.memory.chain)
+    fleet.memory.reserve(document)
+    hub.post((*before, sealed), adoption.code)
+    fleet.keep(sealed)
 
 
-def _keep_keys(opened: Fleet, hub: Hub, root_key: Path | None) -> None:
-    """Have root sign the hub's keys, sealed to itself, if they are not signed yet."""
+def _back_up_keys(fleet: Fleet, hub: Hub, root_key: Path | None) -> None:
+    """Store the hub's keys, sealed to root, in the trust document if not yet done."""
     box = hub.word().box
     if not box:
         return
-    signer = opened.root(root_key)
+    signer = fleet.root(root_key)
     keys = hubkeys.unseal(box, signer)
-    if keys is None or keys.public != opened.trust.hubs[0].key:
-        raise WireError(f"cannot keep the keys of {hub.address}: they are not its own")
-    version = opened.memory.next_version("trust")
-    made = trust_chain.with_keys(opened.trust, keys, version, opened.now())
-    sealed = documents.sign(made, signer)
-    opened.memory.reserve(made)
+    if keys is None or keys.public != fleet.trust.hubs[0].key:
+        raise WireError(f"cannot back up the keys of {hub.address}: they do not match")
+    version = fleet.memory.next_version("trust")
+    document = trust_chain.with_keys(fleet.trust, keys, version, fleet.now())
+    sealed = documents.sign(document, signer)
+    fleet.memory.reserve(document)
     hub.post((sealed,))
-    opened.keep(sealed)
+    fleet.keep(sealed)

@@ -1,6 +1,6 @@
-"""`edgectl image`: bootable images of devices.
+"""`edgectl image`: builds and configures bootable device images.
 
-Here ``-o`` names the file to write; only `image list` prints for programs.
+Here ``-o`` names the output file; only `image list` has machine-readable output.
 """
 
 import time
@@ -31,27 +31,27 @@ from edge.networkfile import FILE_MAX
 
 CLONE = Path(edge.__file__).parents[1] / "firmware-images"
 RECIPES = CLONE if CLONE.is_dir() else Path(edge.__file__).parent / "image" / "recipes"
-"""In a clone beside the packages; where edgectl is installed, in one of them."""
+"""Next to the packages in a git clone; inside a package in an installation."""
 KEY_MAX = 16 * 1024
 """Bytes; the longest public key in use has less than a thousand."""
 KEY_KINDS = ("ssh-", "ecdsa-", "sk-")
 MEGABYTE = 1_000_000
 PATH = click.Path(path_type=Path)
 RECIPES_OPTION = click.option(
-    "--recipes", type=PATH, default=RECIPES, help="The folder with the recipes."
+    "--recipes", type=PATH, default=RECIPES, help="Folder with the image recipes."
 )
 HUB_OPTION = click.option(
-    "--hub", "hubs", multiple=True, help="Hub for the devices, not the join file's."
+    "--hub", "hubs", multiple=True, help="Hub URL; overrides the join file's."
 )
 NETWORK_OPTION = click.option(
-    "--network", type=PATH, help="network.toml: addresses, name, time, registries."
+    "--network", type=PATH, help="network.toml: addresses, host name, NTP, registries."
 )
-WIFI_OPTION = click.option("--wifi", type=PATH, help="[[wifi]] tables to add to it.")
+WIFI_OPTION = click.option("--wifi", type=PATH, help="File with extra [[wifi]] tables.")
 
 
 @click.group()
 def image() -> None:
-    """Build, configure, try and write bootable images of devices."""
+    """Build, configure, test and flash bootable device images."""
 
 
 image.add_command(run)
@@ -63,28 +63,30 @@ image.add_command(push_disk)
 @image.command("list")
 @RECIPES_OPTION
 @shared
-def list_recipes(chosen: Chosen, *, recipes: Path) -> None:
-    """List the recipes, what they are for, and how."""
-    found = [recipe.read(recipes, name) for name in recipe.names(recipes)]
-    if chosen.is_json:
+def list_recipes(opts: Chosen, *, recipes: Path) -> None:
+    """List the image recipes."""
+    available = [recipe.read(recipes, name) for name in recipe.names(recipes)]
+    if opts.is_json:
         fields = ("name", "title", "architecture", "suite")
-        terminal.show(chosen.data([tables.picked(each, fields) for each in found]))
+        terminal.show(opts.data([tables.picked(each, fields) for each in available]))
         return
-    lines = ((each.name, each.architecture, each.title) for each in found)
-    terminal.show(tables.table(("RECIPE", "MACHINE", "IS"), lines))
+    lines = ((each.name, each.architecture, each.title) for each in available)
+    terminal.show(tables.table(("RECIPE", "ARCHITECTURE", "DESCRIPTION"), lines))
 
 
 @image.command()
 @click.argument("name", metavar="RECIPE")
-@click.option("--join", type=PATH, required=True, help="From `edgectl token create`.")
+@click.option("--join", type=PATH, required=True, help="Join file to embed.")
 @NETWORK_OPTION
 @WIFI_OPTION
 @HUB_OPTION
-@click.option("--ssh-key", type=PATH, help="A public key; without it, no SSH server.")
-@click.option("--firmware", is_flag=True, help="Add firmware that is not free.")
+@click.option("--ssh-key", type=PATH, help="Enable SSH with this public key.")
+@click.option("--firmware", is_flag=True, help="Include non-free firmware.")
 @RECIPES_OPTION
-@click.option("-o", "--output", type=PATH, required=True, help="shop.img[.zst]")
-def build(  # noqa: PLR0913 - what may be in an image, and what may not
+@click.option(
+    "-o", "--output", type=PATH, required=True, help="Such as shop.img[.zst]."
+)
+def build(  # noqa: PLR0913 - one parameter for each option
     name: str,
     *,
     join: Path,
@@ -96,25 +98,29 @@ def build(  # noqa: PLR0913 - what may be in an image, and what may not
     recipes: Path,
     output: Path,
 ) -> None:
-    """Build the image of RECIPE; who holds it can add devices to the fleet."""
-    chosen = recipe.read(recipes.resolve(), name)
-    made = Card(
+    """Build a bootable image from RECIPE.
+
+    The image contains the join file from `edgectl token create`, so anyone who has it
+    can add devices to the fleet.
+    """
+    selected = recipe.read(recipes.resolve(), name)
+    settings = Card(
         join=card.join_text(text_of(join, JOIN_MAX), addresses(hubs), time.time()),
         network=card.network_text(
             text_of(network, FILE_MAX) or card.NO_NETWORK, text_of(wifi, FILE_MAX)
         ),
     )
-    wishes = Wishes(ssh_key=public_key(ssh_key), has_firmware=firmware)
+    extras = Wishes(ssh_key=public_key(ssh_key), has_firmware=firmware)
     building.check(output)
     with bar.shown("building") as report:
-        built = building.build(chosen, wishes, made, output, report)
-    terminal.tell(f"built {output}: {built.bytes / MEGABYTE:.0f} MB, {terms(made)}")
-    terminal.tell(f"beside it: {', '.join(each.name for each in built.beside)}")
+        built = building.build(selected, extras, settings, output, report)
+    terminal.tell(f"built {output}: {built.bytes / MEGABYTE:.0f} MB, {terms(settings)}")
+    terminal.tell(f"also wrote: {', '.join(each.name for each in built.beside)}")
 
 
 @image.command()
 @click.argument("file", metavar="IMAGE", type=PATH)
-@click.option("--join", type=PATH, help="Another join file.")
+@click.option("--join", type=PATH, help="New join file.")
 @NETWORK_OPTION
 @WIFI_OPTION
 @HUB_OPTION
@@ -126,9 +132,9 @@ def configure(
     wifi: Path | None,
     hubs: tuple[str, ...],
 ) -> None:
-    """Put another join file, or other network settings, on a built IMAGE.
+    """Replace the join file or network settings of a built IMAGE.
 
-    What is not named stays. IMAGE is replaced as a whole or not at all.
+    Other settings stay as they are. IMAGE is replaced atomically.
     """
     if not (join or network or wifi or hubs):
         raise click.UsageError("name what to change: --join, --network, --wifi, --hub")
@@ -139,35 +145,35 @@ def configure(
         hubs=addresses(hubs),
     )
     with bar.shown("configuring") as report:
-        made = disk.configure(file, change, time.time(), report)
+        settings = disk.configure(file, change, time.time(), report)
     if building.beside(file, building.CHECKSUM).exists():
         building.write_checksum(file)
-    terminal.tell(f"configured {file}: {terms(made)}")
+    terminal.tell(f"configured {file}: {terms(settings)}")
 
 
-def terms(made: Card) -> str:
-    """Return what the holder of an image may do with it."""
-    if (voucher := made.terms) is None:
+def terms(settings: Card) -> str:
+    """Describe how many devices may join with an image, where and until when."""
+    if (voucher := settings.terms) is None:
         return "without a join file"
     until = tables.moment(voucher.closes_at)
     return f"for {counted(voucher.uses, 'device')} at {voucher.site} until {until}"
 
 
 def text_of(path: Path | None, at_most: int) -> str:
-    """Return the text of a file that was named, "" when none was."""
+    """Return the text of a file, or "" if no path was given."""
     return contexts.read(path, at_most) if path else ""
 
 
 def addresses(hubs: tuple[str, ...]) -> tuple[str, ...]:
-    """Return addresses as join files have them."""
+    """Return hub URLs in the form that join files use."""
     return tuple(str(web.address(each, port=PORT)) for each in hubs)
 
 
 def public_key(path: Path | None) -> str:
-    """Return the public key in a file.
+    """Return the public SSH key in a file.
 
     Raises:
-        ConfigError: it is anything else, a private key among it.
+        ConfigError: the file contains anything else, such as a private key.
     """
     text = text_of(path, KEY_MAX).strip()
     if path is not None and (not text.startswith(KEY_KINDS) or "\n" in text):

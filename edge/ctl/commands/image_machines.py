@@ -1,4 +1,4 @@
-"""`edgectl image qemu` and `image disk`: what virtual machines need in a registry."""
+"""`edgectl image qemu` and `image disk`: push the images for virtual machines."""
 
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -35,25 +35,25 @@ QCOW2, BOOTABLE, SECTOR = b"QFI\xfb", b"\x55\xaa", 512
     type=ARCHITECTURES,
     multiple=True,
     default=ARCHITECTURES.choices,
-    help="Only for these devices.",
+    help="Build only for this architecture; repeatable.",
 )
 @shared
-def qemu(chosen: Chosen, name: str, *, architectures: tuple[str, ...]) -> None:
-    """Build what runs virtual machines, and push it as IMAGE.
+def qemu(opts: Chosen, name: str, *, architectures: tuple[str, ...]) -> None:
+    """Build the QEMU image for virtual machines; push it as IMAGE.
 
-    It is made of Debian's packages. Manifests look for it beside their disk, as
+    It is built from Debian packages. Manifests expect it next to their disk image, as
     registry.example/tutti-qemu:1.
     """
     target = _target(name)
-    with _entered(chosen, target) as registry, TemporaryDirectory() as folder:
+    with _open_registry(opts, target) as registry, TemporaryDirectory() as folder:
         layers = {}
-        for each in sorted(set(architectures)):
-            terminal.tell(f"fetching Debian's packages for {each}")
-            root = Path(folder, each)
-            content.unpack(each, root)
-            files = content.files(each, root) | content.licences(root)
-            layers[each] = pushing.pack(files, root.with_suffix(".layer"))
-        _show(chosen, target, pushing.push(registry, target, layers, content.START))
+        for architecture in sorted(set(architectures)):
+            terminal.tell(f"fetching Debian's packages for {architecture}")
+            root = Path(folder, architecture)
+            content.unpack(architecture, root)
+            files = content.files(architecture, root) | content.licences(root)
+            layers[architecture] = pushing.pack(files, root.with_suffix(".layer"))
+        _show(opts, target, pushing.push(registry, target, layers, content.START))
 
 
 @click.command("disk")
@@ -64,55 +64,57 @@ def qemu(chosen: Chosen, name: str, *, architectures: tuple[str, ...]) -> None:
     type=ARCHITECTURES,
     default="amd64",
     show_default=True,
-    help="That of the system on it.",
+    help="Architecture of the guest system.",
 )
 @shared
-def push_disk(chosen: Chosen, file: Path, name: str, *, architecture: str) -> None:
-    """Push FILE, the disk of a virtual machine, as IMAGE; raw or qcow2."""
+def push_disk(opts: Chosen, file: Path, name: str, *, architecture: str) -> None:
+    """Push FILE, a raw or qcow2 virtual machine disk, as IMAGE."""
     target = _target(name)
-    with file.open("rb") as opened:
-        first = opened.read(SECTOR)
-    if not first.startswith(QCOW2) and not first.endswith(BOOTABLE):
-        problem = f"cannot boot {file}: it is neither qcow2 nor a raw disk that boots"
+    with file.open("rb") as disk_file:
+        boot_sector = disk_file.read(SECTOR)
+    if not boot_sector.startswith(QCOW2) and not boot_sector.endswith(BOOTABLE):
+        problem = f"cannot boot {file}: it is neither qcow2 nor a bootable raw disk"
         raise ConfigError(f"{problem}; unpack it, or use `qemu-img convert -O qcow2`")
-    with _entered(chosen, target) as registry, TemporaryDirectory() as folder:
+    with _open_registry(opts, target) as registry, TemporaryDirectory() as folder:
         layer = pushing.pack({"disk/disk.img": file}, Path(folder, "layer"))
-        _show(chosen, target, pushing.push(registry, target, {architecture: layer}))
+        _show(opts, target, pushing.push(registry, target, {architecture: layer}))
 
 
 def _target(name: str) -> Reference:
     try:
-        found = manifest.reference(name)
+        reference = manifest.reference(name)
     except ValueError as error:
         raise click.UsageError(str(error)) from error
-    if found.digest:
-        raise click.UsageError(f"cannot push to a digest: write {found.name}:TAG")
-    return found
+    if reference.digest:
+        raise click.UsageError(f"cannot push to a digest: write {reference.name}:TAG")
+    return reference
 
 
 @contextmanager
-def _entered(chosen: Chosen, target: Reference) -> Iterator[Client]:
-    """Open a registry with this machine's login; the fleet's may only read."""
-    with open_fleet(chosen.context) as opened:
-        way = images.desk(opened).enter(target.registry, target.repository)
-        registry_logins.learn(opened, [target.name])
-        fleets = access.chosen(target.name, registry_logins.known(opened).get)
-    if fleets:
-        ca = way.ca or fleets.ca
-        is_plain = fleets.is_plain or (way.is_plain and not ca)
-        way = replace(way if way.has_login else fleets, ca=ca, is_plain=is_plain)
+def _open_registry(opts: Chosen, target: Reference) -> Iterator[Client]:
+    """Open a registry, preferring the local login: the fleet's may be read-only."""
+    with open_fleet(opts.context) as fleet:
+        login = images.desk(fleet).enter(target.registry, target.repository)
+        registry_logins.learn(fleet, [target.name])
+        fleet_login = access.chosen(target.name, registry_logins.known(fleet).get)
+    if fleet_login:
+        ca = login.ca or fleet_login.ca
+        is_plain = fleet_login.is_plain or (login.is_plain and not ca)
+        login = replace(
+            login if login.has_login else fleet_login, ca=ca, is_plain=is_plain
+        )
     try:
-        with Client(target.registry, way) as registry:
-            registry.check()  # before minutes of work
+        with Client(target.registry, login) as registry:
+            registry.check()  # fail before minutes of work
             yield registry
     except (RequestError, TrustError, Unreachable) as error:
         if isinstance(error, RequestError) and error.reason.startswith("login"):
-            problem = f"cannot push {target.name} without an account that may write"
+            problem = f"cannot push {target.name} without a login with write access"
             advice = f"run `podman login {target.registry}`, or `docker login`"
             raise ConfigError(f"{problem}: {advice}") from error
         raise lookup.explained(target, error) from None
 
 
-def _show(chosen: Chosen, target: Reference, digest: str) -> None:
+def _show(opts: Chosen, target: Reference, digest: str) -> None:
     name = f"{target.name}:{target.tag}@{digest}"
-    terminal.show(chosen.data({"image": name}) if chosen.is_json else name)
+    terminal.show(opts.data({"image": name}) if opts.is_json else name)

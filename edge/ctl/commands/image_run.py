@@ -1,7 +1,7 @@
-"""`edgectl image run`: boot an image in QEMU, plugged in to a lab or on its own.
+"""`edgectl image run`: boots an image in QEMU, attached to a lab or standalone.
 
-The machines' disks are kept in ``IMAGE.run`` beside the image, so that a second run
-goes on where the first one ended; ``--fresh`` makes new devices.
+The machines' disks are kept in ``IMAGE.run`` next to the image, so a second run resumes
+where the first one ended; ``--fresh`` creates new devices.
 """
 
 import os
@@ -30,23 +30,28 @@ MOST = 16
 LOOK_EVERY = 0.2
 FOLDER = ".run"
 CONTROL = re.compile("\x1b\\[[0-9;=?]*[A-Za-z]")
-"""What moves a cursor or colours a screen (ECMA-48): firmware and consoles do both."""
+"""Cursor and colour sequences (ECMA-48), which firmware and consoles print."""
 PATH = click.Path(path_type=Path)
 
 
 @click.command("run")
 @click.argument("file", metavar="IMAGE", type=PATH)
-@click.option("--nodes", type=click.IntRange(1, MOST), default=1, help="1.")
-@click.option("--lab", "lab_name", help="Plug them in to this lab (as root).")
+@click.option(
+    "--nodes",
+    type=click.IntRange(1, MOST),
+    default=1,
+    help="Number of devices (default: 1).",
+)
+@click.option("--lab", "lab_name", help="Attach them to this lab (needs root).")
 @click.option(
     "--memory",
     type=click.IntRange(256, 65536),
     default=machine.NODE_MEMORY,
-    help="MiB for each (512).",
+    help="Memory of each device in MiB (default: 512).",
 )
-@click.option("--kvm", is_flag=True, help="Use KVM, for images of this architecture.")
-@click.option("--fresh", is_flag=True, help="New devices with empty disks.")
-def run(  # noqa: PLR0913 - what a person may want of a machine
+@click.option("--kvm", is_flag=True, help="Use KVM (same architecture only).")
+@click.option("--fresh", is_flag=True, help="Start with new, empty disks.")
+def run(  # noqa: PLR0913 - one parameter for each option
     file: Path,
     *,
     nodes: int,
@@ -55,18 +60,17 @@ def run(  # noqa: PLR0913 - what a person may want of a machine
     kvm: bool,
     fresh: bool,
 ) -> None:
-    """Boot IMAGE and show the consoles; Ctrl-C presses the power buttons.
+    """Boot IMAGE in QEMU and show the consoles; Ctrl-C shuts down.
 
-    Without a lab the devices have a network of their own, where this machine is
-    10.0.2.2.
+    Without --lab, the devices get their own network, in which this machine is 10.0.2.2.
     """
     folder = file.with_name(file.name + FOLDER)
     if fresh:
         shutil.rmtree(folder, ignore_errors=True)
     raw = _raw(file, folder)
     architecture = gpt.architecture_of(disk.read_table(raw))
-    cables = [_cable(lab_name, number) for number in range(1, nodes + 1)]
-    made = [
+    cables = [_attach_to_lab(lab_name, number) for number in range(1, nodes + 1)]
+    machines = [
         Guest(
             raw,
             folder / f"g{number}",
@@ -79,12 +83,12 @@ def run(  # noqa: PLR0913 - what a person may want of a machine
         )
         for number, cable in enumerate(cables, 1)
     ]
-    with _powered(made):
-        _show(made)
+    with _powered(machines):
+        _print_consoles(machines)
 
 
 def _raw(file: Path, folder: Path) -> Path:
-    """Return a raw image: the file itself, or what it was unpacked to."""
+    """Return the path of the raw image, unpacking it if necessary."""
     if not file.is_file() or not packing.is_packed(file):
         return file
     raw = folder / "raw.img"
@@ -96,7 +100,7 @@ def _raw(file: Path, folder: Path) -> Path:
     return raw
 
 
-def _cable(lab_name: str | None, number: int) -> Cable | None:
+def _attach_to_lab(lab_name: str | None, number: int) -> Cable | None:
     if lab_name is None:
         return None
     lab = state.load(lab_name, layout.homes(os.environ))
@@ -115,36 +119,36 @@ def _hardware(architecture: str, number: int, cable: Cable | None) -> Hardware:
 
 
 @contextmanager
-def _powered(made: list[Guest]) -> Iterator[None]:
-    """Switch them on; in the end press every button, then wait for all of them."""
+def _powered(machines: list[Guest]) -> Iterator[None]:
+    """Start the machines; on Ctrl-C shut all down, then wait for them."""
     try:
-        for each in made:
-            each.start()
+        for guest in machines:
+            guest.start()
         yield
     except KeyboardInterrupt:
-        terminal.tell("pressing the power buttons; Ctrl-C again cuts the power")
-        for each in made:
-            each.press()
+        terminal.tell("shutting down; press Ctrl-C again to force power off")
+        for guest in machines:
+            guest.press()
         end = time.monotonic() + OFF_WITHIN
-        for each in made:
-            each.power_off(max(0.0, end - time.monotonic()))
+        for guest in machines:
+            guest.power_off(max(0.0, end - time.monotonic()))
     finally:
-        for each in made:
-            each.kill()
+        for guest in machines:
+            guest.kill()
 
 
-def _show(made: list[Guest]) -> None:
-    """Print what the consoles say, line by line, until every machine is off."""
-    shown = [0] * len(made)
+def _print_consoles(machines: list[Guest]) -> None:
+    """Print the consoles' output line by line, until every machine is off."""
+    printed = [0] * len(machines)
     is_running = True
     while is_running:
-        is_running = any(each.is_running for each in made)
-        for number, each in enumerate(made):
-            lines = each.console().split("\n")
-            # The last one has no end yet, unless nothing more can come.
-            whole = lines[:-1] if each.is_running else lines
-            for line in whole[shown[number] :]:
+        is_running = any(guest.is_running for guest in machines)
+        for number, guest in enumerate(machines):
+            lines = guest.console().split("\n")
+            # The last line is incomplete while the machine is running.
+            whole = lines[:-1] if guest.is_running else lines
+            for line in whole[printed[number] :]:
                 if text := plain(CONTROL.sub("", line)).rstrip():
-                    click.echo(f"{each.folder.name} │ {text}")
-            shown[number] = max(shown[number], len(whole))
+                    click.echo(f"{guest.folder.name} │ {text}")
+            printed[number] = max(printed[number], len(whole))
         time.sleep(LOOK_EVERY)

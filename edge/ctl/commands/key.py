@@ -1,4 +1,4 @@
-"""`edgectl key`: the operator's key in the agent, so that nothing has to be typed."""
+"""`edgectl key`: creates the operator's key and unlocks it in the key agent."""
 
 import shlex
 
@@ -17,58 +17,64 @@ HOLD_FOR = 8 * 3600.0  # a working day
 
 @click.group()
 def key() -> None:
-    """Unlock the operator's key for a while."""
+    """Create, unlock or lock your operator key."""
 
 
 @key.command()
-@click.option("--for", "hold_for", type=DURATION, default=HOLD_FOR, help="8h.")
+@click.option(
+    "--for",
+    "hold_for",
+    type=DURATION,
+    default=HOLD_FOR,
+    help="How long to keep it unlocked (default: 8h).",
+)
 @shared
-def unlock(chosen: Chosen, hold_for: float) -> None:
-    """Ask for the passphrase once; the agent signs until the time is up."""
+def unlock(opts: Chosen, hold_for: float) -> None:
+    """Keep your key unlocked in the key agent for a while."""
     if not 0 < hold_for <= HELD_MAX:
-        raise ConfigError(f"cannot hold a key for {hold_for:g} s: at most 7d")
-    with open_fleet(chosen.context) as opened:
-        found, seeds = keys.unlock(opened.folder / OPERATOR_KEY)
-    agent.hold(found.name, seeds, hold_for)
+        raise ConfigError(f"cannot unlock a key for {hold_for:g} s: the limit is 7d")
+    with open_fleet(opts.context) as fleet:
+        operator_key, seeds = keys.unlock(fleet.folder / OPERATOR_KEY)
+    agent.hold(operator_key.name, seeds, hold_for)
     server.begin()
     hours = hold_for / 3600
-    terminal.tell(f"{found.name} signs without asking for {hours:.3g} hours")
+    terminal.tell(f"unlocked the key of {operator_key.name} for {hours:.3g} hours")
 
 
 @key.command()
 def lock() -> None:
-    """Have the agent forget every key now."""
-    was_there = agent.lock()
+    """Remove all keys from the key agent now."""
+    was_running = agent.lock()
     server.end()
-    terminal.tell("locked" if was_there else "nothing was unlocked")
+    terminal.tell("locked" if was_running else "nothing was unlocked")
 
 
 @key.command("list")
 @shared
-def list_keys(chosen: Chosen) -> None:
-    """List the keys the agent holds, and for how long."""
+def list_keys(opts: Chosen) -> None:
+    """List the unlocked keys and their remaining time."""
     held = agent.shown()
-    if chosen.is_json:
+    if opts.is_json:
         fields = ("name", "public", "left")
-        terminal.show(chosen.data([tables.picked(each, fields) for each in held]))
+        terminal.show(opts.data([tables.picked(each, fields) for each in held]))
         return
     rows = ((each.name, each.public, f"{each.left / 3600:.1f}h") for each in held)
-    terminal.show(tables.table(("NAME", "KEY", "LEFT"), rows))
+    terminal.show(tables.table(("NAME", "KEY", "EXPIRES IN"), rows))
 
 
 @key.command()
-@click.option("--name", required=True, help="What root will call you.")
-@click.option("--no-passphrase", is_flag=True, help="Leave the key unprotected.")
+@click.option("--name", required=True, help="Your operator name.")
+@click.option("--no-passphrase", is_flag=True, help="Store the key unencrypted.")
 @shared
-def make(chosen: Chosen, name: str, *, no_passphrase: bool) -> None:
-    """Make an operator key on this machine, for the fleet's root to add."""
-    with open_fleet(chosen.context) as opened:
-        path = opened.folder / OPERATOR_KEY
+def make(opts: Chosen, name: str, *, no_passphrase: bool) -> None:
+    """Create an operator key, to be added with `edgectl operator add`."""
+    with open_fleet(opts.context) as fleet:
+        path = fleet.folder / OPERATOR_KEY
     if path.exists():
-        raise ConfigError(f"cannot make a key: there is one already, {path}")
+        raise ConfigError(f"cannot create a key: {path} already exists")
     passphrase = None if no_passphrase else keys.new_passphrase("the operator key")
-    made = keys.make("operator", name, passphrase)
-    keys.write(path, made)
+    created = keys.make("operator", name, passphrase)
+    keys.write(path, created)
     terminal.tell("on the machine with the root key, run:")
-    options = f"--key={made.public} --seal={made.seal}"
+    options = f"--key={created.public} --seal={created.seal}"
     terminal.show(f"edgectl operator add {shlex.quote(name)} {options}")

@@ -1,4 +1,4 @@
-"""``edgectl lab``: a whole fleet on this machine, with faults at hand."""
+"""`edgectl lab`: runs a test fleet on this machine, with fault injection."""
 
 import os
 import sys
@@ -22,42 +22,44 @@ from edge.lab.substrate import Substrate
 NAME_OPTION = click.option(
     "--name",
     shell_complete=completed("labs"),
-    help="Which lab (the current context's, or the only one).",
+    help="Lab name (default: the current context's, or the only lab).",
 )
 EXACT_NAME_OPTION = click.option(
     "--name",
     default=layout.DEFAULT_NAME,
     shell_complete=completed("labs"),
-    help="Which lab (lab); several may be up.",
+    help="Lab name (default: lab); several labs can run at once.",
 )
 MACHINE = click.argument("machine", shell_complete=completed("machines"))
 
 
 @click.group()
 def lab() -> None:
-    """Bring up a fleet on this machine, break parts of it, and remove it."""
+    """Run a test fleet on this machine and inject faults."""
 
 
 @lab.command()
 @EXACT_NAME_OPTION
-@click.option("--nodes", type=int, help="How many devices (default 3).")
-@click.option("--site", "sites", help="Devices by site, such as a:3,b:2.")
-@click.option("--subnet", help="A private /24 (one that is free).")
-@click.option("--hubs", type=int, help="How many hubs, of which one leads (default 1).")
+@click.option("--nodes", type=int, help="Number of devices (default: 3).")
+@click.option("--site", "sites", help="Devices for each site, such as a:3,b:2.")
+@click.option("--subnet", help="A private /24 (default: a free one).")
+@click.option(
+    "--hubs", type=int, help="Number of hubs, one of them the leader (default: 1)."
+)
 @click.option(
     "--database",
     type=click.Choice(("sqlite", "postgresql")),
-    help="What hubs keep the fleet in (sqlite, if there is one hub).",
+    help="The hubs' database (default: sqlite for one hub).",
 )
 @click.option(
     "--broker",
     type=click.Choice(("mosquitto", "cluster")),
-    help="The hub's own (default), or two machines with ejabberd.",
+    help="The hub's Mosquitto (default), or a two-machine ejabberd cluster.",
 )
-@click.option("--no-dashboard", is_flag=True, help="Serve no pages to a browser.")
+@click.option("--no-dashboard", is_flag=True, help="Do not start the dashboard.")
 @shared
-def up(  # noqa: PLR0913 - what a lab may have
-    chosen: Chosen,
+def up(  # noqa: PLR0913 - one parameter for each option
+    opts: Chosen,
     *,
     name: str,
     nodes: int | None,
@@ -68,73 +70,76 @@ def up(  # noqa: PLR0913 - what a lab may have
     broker: str | None,
     no_dashboard: bool,
 ) -> None:
-    """Bring up a lab; its context becomes the current one.
+    """Start a lab and make its context the current one.
 
-    From then on the other commands mean this lab, unless --name says another. A lab
-    that is there gets back what it lost, and stays as it was made.
+    Other commands then use this lab, unless --name selects another. If the lab exists,
+    its missing parts are restarted and its layout is kept.
     """
-    before = state.load(name, _home())
+    existing = state.load(name, _home())
     places = layout.parse_places(nodes, sites)
-    if before and nodes is None and sites is None:
-        places = before.places
+    if existing and nodes is None and sites is None:
+        places = existing.places
     if subnet is None:
-        subnet = str(before.subnet) if before else _free_subnet()
+        subnet = str(existing.subnet) if existing else _free_subnet()
     servers = layout.parse_servers(1 if hubs is None else hubs, database, broker)
-    if before and not (hubs or database or broker):
-        servers = before.servers
-    wanted = layout.plan(name, subnet, places, _home(), servers)
-    check_context(wanted)
-    fleet = LabFleet(Substrate(wanted), _say)
+    if existing and not (hubs or database or broker):
+        servers = existing.servers
+    planned = layout.plan(name, subnet, places, _home(), servers)
+    check_context(planned)
+    fleet = LabFleet(Substrate(planned), _log)
     fleet.up(has_dashboard=not no_dashboard)
-    _show(chosen, fleet)
+    _show(opts, fleet)
 
 
 @lab.command()
 @EXACT_NAME_OPTION
 def down(name: str) -> None:
-    """Remove a lab and all traces of it, also after a crash.
+    """Remove a lab completely, even after a crash.
 
-    Unlike the other commands this one does not guess: without --name it removes the
-    lab called `lab`.
+    Unlike the other lab commands, this one ignores the current context: without --name
+    it removes the lab called `lab`.
     """
     others = [each for each in state.known(_home()) if each != name]
     recovered = state.recover(name, _home())
-    LabFleet(Substrate(recovered), _say).down()
-    kept = f"; others stay: {', '.join(others)} (see --name)" if others else ""
-    _say(f"lab {name} is removed{kept}")
+    LabFleet(Substrate(recovered), _log).down()
+    remaining = f"; others stay: {', '.join(others)} (see --name)" if others else ""
+    _log(f"lab {name} is removed{remaining}")
 
 
 @lab.command()
 @NAME_OPTION
 @shared
-def status(chosen: Chosen, name: str | None) -> None:
-    """Show the machines of a lab and what is true of them."""
-    _show(chosen, _fleet(name or chosen.context))
+def status(opts: Chosen, name: str | None) -> None:
+    """Show a lab's machines, with their state and active faults."""
+    _show(opts, _fleet(name or opts.context))
 
 
 @lab.command()
 @NAME_OPTION
 @MACHINE
 def kill(machine: str, name: str | None) -> None:
-    """Take a machine's power: link first, then every process and all its memory."""
+    """Cut a machine's power.
+
+    Its link drops first, then its processes and memory are gone.
+    """
     _fleet(name).substrate.kill(machine)
-    _say(f"{machine} has no power")
+    _log(f"{machine} is powered off")
 
 
 @lab.command()
 @NAME_OPTION
 @MACHINE
 def boot(machine: str, name: str | None) -> None:
-    """Give a machine its power back."""
+    """Power a machine on again."""
     _fleet(name).boot(machine)
-    _say(f"{machine} boots")
+    _log(f"{machine} is booting")
 
 
 @lab.command()
 @NAME_OPTION
 @MACHINE
 def start(machine: str, name: str | None) -> None:
-    """Start a machine's program again if it ended, as its init would."""
+    """Restart a machine's daemon if it has exited, as init would."""
     _fleet(name).start(machine)
 
 
@@ -142,18 +147,21 @@ def start(machine: str, name: str | None) -> None:
 @NAME_OPTION
 @MACHINE
 def cut(machine: str, name: str | None) -> None:
-    """Pull a machine's cable."""
+    """Disconnect a machine from the network."""
     _fleet(name).substrate.cut(machine)
-    _say(f"{machine} is cut off")
+    _log(f"{machine} is disconnected")
 
 
 @lab.command()
 @NAME_OPTION
 @click.argument("machine", default="", shell_complete=completed("machines"))
 def heal(machine: str, name: str | None) -> None:
-    """End every fault of a machine, or of the whole lab; power is `boot`'s."""
+    """Clear the faults of one machine, or of all.
+
+    Use `boot` to restore power.
+    """
     _fleet(name).heal(machine or None)
-    _say(f"{machine or 'every machine'} is connected")
+    _log(f"{machine or 'every machine'} is connected")
 
 
 @lab.command()
@@ -161,9 +169,9 @@ def heal(machine: str, name: str | None) -> None:
 @MACHINE
 @click.argument("share")
 def loss(machine: str, share: str, name: str | None) -> None:
-    """Lose a share of a machine's packets each way, such as 20%."""
+    """Add packet loss to a machine, such as 20% each way."""
     _fleet(name).substrate.lose(machine, layout.parse_percent(share))
-    _say(f"{machine} loses {share} of its packets")
+    _log(f"{machine} loses {share} of its packets")
 
 
 @lab.command()
@@ -171,10 +179,10 @@ def loss(machine: str, share: str, name: str | None) -> None:
 @MACHINE
 @click.argument("direction", type=click.Choice(["in", "out"]))
 def oneway(machine: str, direction: Direction, name: str | None) -> None:
-    """Drop all that a machine sends (out), or all it would receive (in)."""
+    """Drop a machine's outgoing (out) or incoming (in) packets."""
     _fleet(name).faults.one_way(machine, direction)
-    way = {"in": f"nothing reaches {machine}", "out": f"nobody hears {machine}"}
-    _say(way[direction])
+    messages = {"in": f"{machine} cannot receive", "out": f"{machine} cannot send"}
+    _log(messages[direction])
 
 
 @lab.command()
@@ -182,47 +190,55 @@ def oneway(machine: str, direction: Direction, name: str | None) -> None:
 @MACHINE
 @click.argument("span")
 def delay(machine: str, span: str, name: str | None) -> None:
-    """Hold up a machine's packets each way, such as 50ms-250ms; 0 ends it."""
+    """Add latency to a machine, such as 50ms-250ms.
+
+    It applies in each direction; 0 removes it.
+    """
     _fleet(name).faults.delay(machine, *layout.parse_delay(span))
-    _say(f"{machine} is {span} late")
+    _log(f"{machine} has a delay of {span}")
 
 
 @lab.command()
 @NAME_OPTION
 @click.argument("groups", nargs=-1, required=True)
 def partition(groups: tuple[str, ...], name: str | None) -> None:
-    """Divide machines into groups that do not reach each other, such as n1,n2 n3."""
+    """Partition the network into groups, such as n1,n2 n3."""
     _fleet(name).faults.partition(layout.parse_groups(groups))
-    _say(f"divided: {' | '.join(groups)}; who is in no group reaches all")
+    _log(f"partitioned: {' | '.join(groups)}; machines in no group still reach all")
 
 
 @lab.command()
 @NAME_OPTION
 @MACHINE
 def freeze(machine: str, name: str | None) -> None:
-    """Stop a machine's program (SIGSTOP); its containers run on."""
+    """Freeze a machine's daemon (SIGSTOP).
+
+    Its containers keep running.
+    """
     _fleet(name).freeze(machine)
-    _say(f"{machine} is frozen")
+    _log(f"{machine} is frozen")
 
 
 @lab.command()
 @NAME_OPTION
 @MACHINE
 def thaw(machine: str, name: str | None) -> None:
-    """Let a machine's frozen program go on (SIGCONT)."""
+    """Resume a machine's frozen daemon (SIGCONT)."""
     _fleet(name).thaw(machine)
-    _say(f"{machine} goes on")
+    _log(f"{machine} is resumed")
 
 
 @lab.command()
 @NAME_OPTION
 @MACHINE
-@click.option("--loops", default=2, help="How many processes (default 2).")
-@click.option("--for", "seconds", default=HOG_FOR, help="Seconds (default 30).")
+@click.option("--loops", default=2, help="Number of busy processes (default: 2).")
+@click.option(
+    "--for", "seconds", default=HOG_FOR, help="Duration in seconds (default: 30)."
+)
 def hog(machine: str, loops: int, seconds: float, name: str | None) -> None:
-    """Keep processors busy from a machine for a while."""
+    """Generate CPU load on a machine for a while."""
     _fleet(name).faults.hog(machine, loops, seconds)
-    _say(f"{machine} is busy for {seconds:g} s")
+    _log(f"{machine} is busy for {seconds:g} s")
 
 
 @lab.command("exec", context_settings={"allow_interspersed_args": False})
@@ -230,42 +246,52 @@ def hog(machine: str, loops: int, seconds: float, name: str | None) -> None:
 @MACHINE
 @click.argument("command", nargs=-1, type=click.UNPROCESSED, required=True)
 def execute(machine: str, command: tuple[str, ...], name: str | None) -> None:
-    """Run a command on a machine; `podman` there is the machine's own.
+    """Run a command on a machine.
 
-    What follows the machine's name belongs to the command.
+    `podman` there is the machine's own. All arguments after MACHINE belong to the
+    command.
     """
-    behind, command = own_option(command)
-    words = _fleet(behind or name).command(machine, command)
+    trailing_name, command = own_option(command)
+    argv = _fleet(trailing_name or name).command(machine, command)
     sys.stdout.flush()
-    os.execvp(words[0], words)  # noqa: S606 - becomes the command
+    os.execvp(argv[0], argv)  # noqa: S606 - becomes the command
 
 
 @lab.command()
 @NAME_OPTION
 @click.argument("folder", type=click.Path(path_type=Path, exists=True))
 @click.argument("image")
-@click.option("--command", "words", multiple=True, help="What it runs, word by word.")
+@click.option(
+    "--command",
+    "words",
+    multiple=True,
+    help="The image's command; repeat for each argument.",
+)
 def image(folder: Path, image: str, words: tuple[str, ...], name: str | None) -> None:
-    """Build an image from a root file system folder and push it to the registry."""
+    """Build an image from FOLDER and push it to the lab registry.
+
+    FOLDER is the image's root file system.
+    """
     settings = images.Settings(command=words) if words else images.Settings()
     click.echo(images.build(_fleet(name).lab, folder, image, settings))
 
 
-def own_option(words: tuple[str, ...]) -> tuple[str | None, tuple[str, ...]]:
-    """Return the lab's name where it stands before the command, and the command.
+def own_option(arguments: tuple[str, ...]) -> tuple[str | None, tuple[str, ...]]:
+    """Split a leading ``--name`` from the command of `lab exec`; return both.
 
-    `--name` may follow the machine in every other command, and no program is called so.
+    `--name` may follow the machine in every other command, and no program has that
+    name.
     """
     name = None
-    if words[0] == "--name" and len(words) > 1:
-        name, words = words[1], words[2:]
-    elif words[0].startswith("--name="):
-        name, words = words[0].partition("=")[2], words[1:]
-    if words[:1] == ("--",):
-        words = words[1:]
-    if not words:
+    if arguments[0] == "--name" and len(arguments) > 1:
+        name, arguments = arguments[1], arguments[2:]
+    elif arguments[0].startswith("--name="):
+        name, arguments = arguments[0].partition("=")[2], arguments[1:]
+    if arguments[:1] == ("--",):
+        arguments = arguments[1:]
+    if not arguments:
         raise click.UsageError("Missing argument 'COMMAND...'.")
-    return name, words
+    return name, arguments
 
 
 def _home() -> Path:
@@ -273,9 +299,9 @@ def _home() -> Path:
 
 
 def _free_subnet() -> str:
-    """Return one that neither this machine nor another lab of it uses.
+    """Return a subnet that neither this machine nor another lab uses.
 
-    A lab that is down since a reboot has no route, and comes back with its own.
+    A lab that has been down since a reboot has no route, but will reuse its subnet.
     """
     others = state.subnets(_home())
     return layout.free_subnet([*others, *(network for _, network in cables.routes())])
@@ -283,23 +309,25 @@ def _free_subnet() -> str:
 
 def _fleet(name: str | None) -> LabFleet:
     if name is None:
-        chosen = click.get_current_context().find_object(Chosen) or Chosen()
-        name = state.meant(chosen.context or contexts.meant(contexts.load()), _home())
-    found = state.load(name, _home())
-    if found is None:
+        opts = click.get_current_context().find_object(Chosen) or Chosen()
+        name = state.meant(opts.context or contexts.meant(contexts.load()), _home())
+    stored = state.load(name, _home())
+    if stored is None:
         raise LabMissing(f"cannot find lab {name}: bring it up with `edgectl lab up`")
-    return LabFleet(Substrate(found), _say)
+    return LabFleet(Substrate(stored), _log)
 
 
-def _show(chosen: Chosen, fleet: LabFleet) -> None:
-    if chosen.is_json:
-        terminal.show(chosen.data(fleet.status()))
+def _show(opts: Chosen, fleet: LabFleet) -> None:
+    if opts.is_json:
+        terminal.show(opts.data(fleet.status()))
         return
-    shown = fleet.lab
-    click.echo(f"lab {shown.name}  hub {fleet.hub_url}  registry {shown.registry}")
-    if link := lab_dashboard.link(shown):
-        click.echo(f"in your browser  {link}  (good once; `lab status` has the next)")
-    troubles = fleet.troubles()
+    lab_layout = fleet.lab
+    click.echo(
+        f"lab {lab_layout.name}  hub {fleet.hub_url}  registry {lab_layout.registry}"
+    )
+    if link := lab_dashboard.link(lab_layout):
+        click.echo(f"dashboard  {link}  (works once; `lab status` shows a new link)")
+    faults = fleet.troubles()
     for condition in fleet.substrate.conditions():
         machine = condition.machine
         power = "on" if condition.powered else "off"
@@ -308,9 +336,9 @@ def _show(chosen: Chosen, fleet: LabFleet) -> None:
         click.echo(
             f"  {machine.name:<8} {machine.address:<14} {machine.site or '-':<12} "
             f"power {power:<4} {cable}{lost}"
-            + "".join(f"  {trouble}" for trouble in troubles[machine.name])
+            + "".join(f"  {trouble}" for trouble in faults[machine.name])
         )
 
 
-def _say(sentence: str) -> None:
+def _log(sentence: str) -> None:
     click.echo(f"lab: {sentence}", err=True)

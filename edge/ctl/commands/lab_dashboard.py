@@ -1,4 +1,4 @@
-"""The pages of a lab's fleet: served on 127.0.0.1 for as long as the lab is there."""
+"""Runs `edgectl dashboard` in the background for as long as a lab is up."""
 
 import os
 import sys
@@ -12,7 +12,7 @@ from edge.lab import processes
 from edge.lab.layout import LabLayout
 
 LINK_WITHIN = 60.0
-"""Seconds until the server has its first link; one on a machine with nothing to do."""
+"""Seconds to wait for the first link; an idle machine needs about one."""
 LOOK_EVERY = 0.05
 ENDS_WITHIN = 2.0
 LINK_MAX = 1024  # bytes
@@ -20,63 +20,63 @@ ROOT = Path(__file__).parents[3]
 
 
 def start(lab: LabLayout) -> None:
-    """Start the server unless it runs; it needs a hub that answers."""
-    if processes.recall(_record(lab)) is not None:
+    """Start the server unless it is running; the hub must be up."""
+    if processes.recall(_pid_file(lab)) is not None:
         return
-    files.remove(_link(lab))
-    words = ("--context", lab.name, "dashboard", "--no-browser")
+    files.remove(_link_file(lab))
+    arguments = ("--context", lab.name, "dashboard", "--no-browser")
     process = processes.start(
         (
             sys.executable,
             "-Pm",
             "edge.ctl.main",
-            *words,
+            *arguments,
             "--link-file",
-            str(_link(lab)),
+            str(_link_file(lab)),
         ),
         environ={
             "EDGE_HOME": str(contexts.folder().absolute()),
             "HOME": os.environ.get("HOME", "/"),
             "PYTHONPATH": str(ROOT),
         },
-        log=_log(lab),
+        log=_log_file(lab),
     )
-    processes.record(_record(lab), process)
+    processes.record(_pid_file(lab), process)
 
 
 def wait(lab: LabLayout) -> str:
-    """Return a link that nobody used yet, once there is one."""
-    end = time.monotonic() + LINK_WITHIN
-    while not (found := link(lab)):
-        if time.monotonic() > end or processes.recall(_record(lab)) is None:
-            raise LabError(f"cannot show the fleet in a browser: see {_log(lab)}")
+    """Wait for an unused login link and return it."""
+    deadline = time.monotonic() + LINK_WITHIN
+    while not (url := link(lab)):
+        if time.monotonic() > deadline or processes.recall(_pid_file(lab)) is None:
+            raise LabError(f"cannot start the dashboard: see {_log_file(lab)}")
         time.sleep(LOOK_EVERY)
-    return found
+    return url
 
 
 def link(lab: LabLayout) -> str:
-    """Return a link that nobody used yet, "" while nobody serves."""
-    if processes.recall(_record(lab)) is None:
+    """Return an unused login link, or "" if the server is not running."""
+    if processes.recall(_pid_file(lab)) is None:
         return ""
-    return (files.read(_link(lab), at_most=LINK_MAX) or b"").decode().strip()
+    return (files.read(_link_file(lab), at_most=LINK_MAX) or b"").decode().strip()
 
 
 def stop(lab: LabLayout) -> None:
-    """End the server, also one whose record was lost."""
-    process = processes.recall(_record(lab))
+    """Stop the server, even if its pid file was lost."""
+    process = processes.recall(_pid_file(lab))
     if process is not None:
         processes.end(process, within=ENDS_WITHIN)
-    processes.kill_every(processes.mentions("dashboard", str(_link(lab))))
-    files.remove(_record(lab))
+    processes.kill_every(processes.mentions("dashboard", str(_link_file(lab))))
+    files.remove(_pid_file(lab))
 
 
-def _record(lab: LabLayout) -> Path:
+def _pid_file(lab: LabLayout) -> Path:
     return lab.processes / "dashboard"
 
 
-def _link(lab: LabLayout) -> Path:
+def _link_file(lab: LabLayout) -> Path:
     return lab.folder / "dashboard.link"
 
 
-def _log(lab: LabLayout) -> Path:
+def _log_file(lab: LabLayout) -> Path:
     return lab.logs / "dashboard.log"

@@ -1,9 +1,9 @@
-"""A fleet on the lab's machines: a hub, its broker, devices that enrol alone.
+"""Runs a fleet on the lab's machines: a hub, its broker and self-enrolling devices.
 
-The programs are the ones a real fleet runs, started the way its units start them; the
-keys are made by `edgectl` in the caller's own home. What makes it a lab is the broker's
-machine: the hub supervises Mosquitto through a small script that runs it there, so that
-hub and broker can be cut, killed and booted apart.
+The programs are those of a real fleet, started as their units start them, and `edgectl`
+creates the keys in the caller's own home. Only the broker differs: the hub supervises
+Mosquitto through a script that runs it on its own machine, so hub and broker can be cut
+off, killed and booted separately.
 """
 
 import io
@@ -46,9 +46,9 @@ HUB_PROGRAM, NODE_PROGRAM = "edge-hub", "edge-node"
 DATABASE_PROGRAM, BROKER_PROGRAM = "postgres", "ejabberd"
 VOUCHER_FOR = "24h"
 MIRRORED = ("docker.io", "ghcr.io")
-"""Registries that the lab's own answers for first, each in a folder of its name."""
+"""Registries that the lab's registry mirrors, each in a folder of its name."""
 SPARE_USES = 10
-"""Devices more than there are, so that one can be wiped and enrol again."""
+"""Extra uses of a join token, so that a device can be wiped and enrol again."""
 
 BROKER_SCRIPT = """#!/bin/sh
 # Runs the broker on its own machine, and waits there while it has no power.
@@ -76,14 +76,14 @@ Say = Callable[[str], None]
 
 
 class LabFleet:
-    """The programs of one lab; ``say`` hears of every step."""
+    """Starts, stops and inspects the programs of one lab."""
 
     def __init__(self, substrate: Substrate, say: Say) -> None:
-        """Nothing is started yet."""
+        """Start nothing yet; ``say`` is called with a message for each step."""
         self.substrate = substrate
         self.faults = Faults(substrate)
         self.lab: LabLayout = substrate.lab
-        self._say = say
+        self._log = say
 
     @property
     def context(self) -> str:
@@ -92,19 +92,19 @@ class LabFleet:
 
     @property
     def hub_url(self) -> str:
-        """Return where the lab's hub answers."""
+        """Return the URL of the lab's hub."""
         return f"https://{self.lab.host_of(HUB)}:{HUB_PORT}"
 
     def up(self, *, has_dashboard: bool = True) -> None:
-        """Bring everything up that is not; raise `LabError` when it cannot be."""
-        self._say(f"machines: {', '.join(each.name for each in self.lab.machines)}")
+        """Start everything that is not running; raise `LabError` on failure."""
+        self._log(f"machines: {', '.join(each.name for each in self.lab.machines)}")
         self._check_servers()
         self.substrate.up()
         self._write_scripts()
         for each in self.lab.all_of(DATABASE):
             self.start(each.name)
         if not (self.lab.hub.state / "hub.toml").exists():
-            self._found()
+            self._init_fleet()
         self.start(HUB)
         self._adopt()
         self._start_others()
@@ -112,66 +112,66 @@ class LabFleet:
             lab_dashboard.start(self.lab)
         for node in self.lab.nodes:
             self.start(node.name)
-        self._say("waiting for the devices to enrol")
+        self._log("waiting for the devices to enrol")
         self.wait_ready()
         if has_dashboard:
             lab_dashboard.wait(self.lab)
 
     def down(self) -> None:
-        """End and remove everything, and give back the context that was current."""
+        """Stop and remove everything, and restore the previous context."""
         lab_dashboard.stop(self.lab)
         self.substrate.down()
         if self.context in contexts.load().contexts:
             contexts.remove(self.context)
 
     def start(self, name: str) -> None:
-        """Start a machine's own program if it has power and none runs."""
+        """Start a machine's daemon if the machine is on and it is not running."""
         program = self.program_of(name)
         if not program or self.substrate.pid_of(name, program) is not None:
             return
-        words, environment = self.program(name)
+        argv, environment = self.program(name)
         if program == NODE_PROGRAM:
-            self._hand_join_file(self.lab.machine(name))
-        self._say(f"{name}: {program} run")
-        self.substrate.start(name, program, words, environment)
+            self._copy_join_file(self.lab.machine(name))
+        self._log(f"{name}: {program} run")
+        self.substrate.start(name, program, argv, environment)
         if name == DATABASE:
             self._wait(name, postgresql.PORT)
 
     def program(self, name: str) -> tuple[tuple[str, ...], dict[str, str]]:
-        """Return the command line of a machine's own program, and its environment."""
+        """Return the command line and environment of a machine's daemon."""
         machine = self.lab.machine(name)
         if name == DATABASE:
             return postgresql.command(machine.state, machine.address), {}
         if self.program_of(name) == BROKER_PROGRAM:
             return self._cluster_member(machine)
         is_hub = name.startswith(HUB)
-        words = self._hub_words(machine) if is_hub else self._node_words(machine)
-        return words, self._environment(machine)
+        argv = self._hub_argv(machine) if is_hub else self._node_argv(machine)
+        return argv, self._environment(machine)
 
     def program_of(self, name: str) -> str:
-        """Return what runs on a machine; a single broker is the hub's child."""
+        """Return the name of a machine's daemon; a single broker is the hub's child."""
         self.lab.machine(name)
         broker = BROKER_PROGRAM if self._has_cluster else ""
         servers = {HUB: HUB_PROGRAM, BROKER: broker, DATABASE: DATABASE_PROGRAM}
         return servers.get(name.rstrip("0123456789"), NODE_PROGRAM)
 
     def freeze(self, name: str) -> None:
-        """Stop a machine's own program where it is."""
+        """Freeze a machine's daemon (SIGSTOP)."""
         self.faults.freeze(name, self.program_of(name))
 
     def thaw(self, name: str) -> None:
-        """Let a machine's own program go on."""
+        """Resume a machine's daemon (SIGCONT)."""
         self.faults.thaw(name, self.program_of(name))
 
     def heal(self, name: str | None) -> None:
-        """End every fault of a machine, or of all of them; lost power stays lost."""
+        """Clear the faults of a machine, or of all; power is not restored."""
         if name is None:
             self.faults.heal_all(self._programs())
         else:
             self.faults.heal(name, self.program_of(name))
 
     def troubles(self) -> dict[str, tuple[str, ...]]:
-        """Return the faults of each machine in words."""
+        """Return descriptions of each machine's active faults."""
         return self.faults.shown(self._programs())
 
     def _programs(self) -> dict[str, str]:
@@ -179,16 +179,16 @@ class LabFleet:
         return {name: self.program_of(name) for name in names}
 
     def boot(self, name: str) -> None:
-        """Give a machine its power back and start its program, as its init would."""
+        """Power a machine on and start its daemon, as init would."""
         self.substrate.boot(name)
         self._write_scripts()
         self.start(name)
 
-    def command(self, name: str, words: Sequence[str]) -> tuple[str, ...]:
+    def command(self, name: str, argv: Sequence[str]) -> tuple[str, ...]:
         """Return the command line that runs ``words`` on a machine."""
         machine = self.lab.machine(name)
         path = f"{machine.etc / 'bin'}:{os.environ.get('PATH', programs.PATH)}"
-        return (*self.substrate.enter(name), "env", f"PATH={path}", *words)
+        return (*self.substrate.enter(name), "env", f"PATH={path}", *argv)
 
     def status(self) -> dict[str, object]:
         """Return what `edgectl lab status -o json` prints."""
@@ -211,22 +211,22 @@ class LabFleet:
         }
 
     def wait_ready(self) -> None:
-        """Wait until every device with power is a member and reports."""
-        end = time.monotonic() + READY_WITHIN
-        wanted = {node.name for node in self.lab.nodes}
-        while time.monotonic() < end:
+        """Wait until every device has enrolled and is reporting."""
+        deadline = time.monotonic() + READY_WITHIN
+        expected = {node.name for node in self.lab.nodes}
+        while time.monotonic() < deadline:
             rows = json.loads(self._edgectl("get", "nodes", "-o", "json") or "[]")
-            if wanted <= {row["name"] for row in rows if row["state"] == "ready"}:
+            if expected <= {row["name"] for row in rows if row["state"] == "ready"}:
                 return
             time.sleep(LOOK_EVERY)
         logs = self.substrate.log_of(self.lab.nodes[0].name, NODE_PROGRAM).parent
         raise LabError(f"cannot bring up lab {self.lab.name}: see the logs in {logs}")
 
-    def _found(self) -> None:
-        """Make the fleet's keys and its hub; join files come after adoption."""
+    def _init_fleet(self) -> None:
+        """Create the fleet's keys and its hub; join files follow after adoption."""
         if self.context in contexts.load().contexts:
             contexts.remove(self.context)
-        self._say("edgectl fleet init, edge-hub init")
+        self._log("edgectl fleet init, edge-hub init")
         self._edgectl("fleet", "init", self.context, "--no-passphrase", bare=True)
         contexts.use(self.context)
         context = contexts.get(self.context)[1]
@@ -250,11 +250,11 @@ class LabFleet:
 
     @property
     def _rules(self) -> Path:
-        """Return what the hub wrote for the machines of a cluster."""
+        """Return the folder with the hub's configuration for the broker cluster."""
         return self.lab.folder / "cluster"
 
     def _check_servers(self) -> None:
-        """Name a program that is missing before anything is made."""
+        """Raise if a required program is missing, before anything is created."""
         if DATABASE in self.lab.servers:
             postgresql.program(DATABASE_PROGRAM)
         if self._has_cluster:
@@ -268,17 +268,19 @@ class LabFleet:
         brokers = self.lab.all_of(BROKER) if self._has_cluster else ()
         if brokers and not self._rules.exists():
             self._hub("broker", str(self._rules), "--for", BROKER_PROGRAM, *first)
-        for each in brokers:
-            self.start(each.name)
-        for each in self.lab.all_of(HUB)[1:]:
-            if not (each.state / "hub.key").exists():
-                backup, own = str(each.run / "hub.backup"), str(each.state)
+        for machine in brokers:
+            self.start(machine.name)
+        for machine in self.lab.all_of(HUB)[1:]:
+            if not (machine.state / "hub.key").exists():
+                backup, own = str(machine.run / "hub.backup"), str(machine.state)
                 self._hub("backup", backup, *first)
-                self._hub("restore", backup, "--state", own, "--listen", each.address)
-            self.start(each.name)
-            self._wait(each.name, HUB_PORT)
-        for each in brokers:
-            self._wait(each.name, BROKER_PORT)
+                self._hub(
+                    "restore", backup, "--state", own, "--listen", machine.address
+                )
+            self.start(machine.name)
+            self._wait(machine.name, HUB_PORT)
+        for machine in brokers:
+            self._wait(machine.name, BROKER_PORT)
 
     def _cluster_member(self, own: Machine) -> tuple[tuple[str, ...], dict[str, str]]:
         from edge.lab.engines import ejabberd
@@ -287,15 +289,15 @@ class LabFleet:
         member = ejabberd.ClusterMember(
             folder=own.state, address=own.address, peers=peers
         )
-        found = ejabberd.prepare(self._rules, member)
-        return found.argv, dict(found.environment)
+        prepared = ejabberd.prepare(self._rules, member)
+        return prepared.argv, dict(prepared.environment)
 
     def _adopt(self) -> None:
         if contexts.get(self.context)[1].hub:
             return
         self._wait(HUB, HUB_PORT)
-        self._say("edgectl hub adopt")
-        from hub.keys import identity  # late, as it costs a command that needs it not
+        self._log("edgectl hub adopt")
+        from hub.keys import identity  # imported late: other commands do not need it
 
         proof = identity.fingerprint(identity.load(self.lab.hub.state))
         self._edgectl("hub", "adopt", self.hub_url, "--fingerprint", proof)
@@ -303,13 +305,13 @@ class LabFleet:
             self._edgectl("registry", "mirror", name, f"{self.lab.registry}/{name}")
         for site in sorted({node.site for node in self.lab.nodes}):
             count = sum(node.site == site for node in self.lab.nodes)
-            words = ("token", "create", "--site", site, "--expires", VOUCHER_FOR)
+            arguments = ("token", "create", "--site", site, "--expires", VOUCHER_FOR)
             uses = str(count + SPARE_USES)
-            token = self._edgectl(*words, "--uses", uses)
+            token = self._edgectl(*arguments, "--uses", uses)
             files.write(self._token(site), token.encode())
 
     def _wait(self, name: str, port: int) -> None:
-        """Return when a server listens; raise `LabError` when it does not."""
+        """Wait until a server listens; raise `LabError` if it does not."""
         end, program = time.monotonic() + LISTENS_WITHIN, self.program_of(name)
         address = self.lab.machine(name).address
         while self.substrate.pid_of(name, program) and time.monotonic() < end:
@@ -322,24 +324,24 @@ class LabFleet:
         log = self.substrate.log_of(name, program)
         raise LabError(f"cannot start the {name} of lab {self.lab.name}: see {log}")
 
-    def _hub_words(self, machine: Machine) -> tuple[str, ...]:
+    def _hub_argv(self, machine: Machine) -> tuple[str, ...]:
         state = str(machine.state)
         return (sys.executable, "-Pm", "hub.cli", "run", "--state", state)
 
-    def _node_words(self, machine: Machine) -> tuple[str, ...]:
+    def _node_argv(self, machine: Machine) -> tuple[str, ...]:
         return (
             *(sys.executable, "-Pm", "node.cli", "run", "--name", machine.name),
-            *("--state", str(machine.state), "--run", str(_run_of(machine))),
+            *("--state", str(machine.state), "--run", str(_run_folder(machine))),
             *("--podman", f"unix://{machine.socket}"),
             *("--join", str(_join_file(machine))),
         )
 
     def _token(self, site: str) -> Path:
-        """Return the operator's own copy of what devices of a site join by."""
+        """Return the path of the operator's copy of a site's join file."""
         return self.lab.folder / f"join-{site}.toml"
 
-    def _hand_join_file(self, machine: Machine) -> None:
-        """Give a new device a join file of its own: it will remove it."""
+    def _copy_join_file(self, machine: Machine) -> None:
+        """Give a new device its own copy of the join file, which it deletes later."""
         token = self._token(machine.site)
         if token.exists() and not (machine.state / CERTIFICATE).exists():
             files.write(_join_file(machine), token.read_bytes())
@@ -360,7 +362,7 @@ class LabFleet:
             script = PODMAN_SCRIPT.format(command=command)
             self._write(node, "podman", script)
             script = NODE_SCRIPT.format(
-                root=root, python=python, state=node.state, run=_run_of(node)
+                root=root, python=python, state=node.state, run=_run_folder(node)
             )
             self._write(node, NODE_PROGRAM, script)
 
@@ -374,39 +376,39 @@ class LabFleet:
             "PATH": programs.PATH,
             "PYTHONPATH": str(ROOT),
             "PYTHONUNBUFFERED": "1",
-            # Sites meet at the hub that leads, and not at any address of the name.
+            # Sites must meet at the leader, not at any address behind the hubs' name.
             **({"EDGE_HUB_RELAY": machine.address} if self.lab.servers else {}),
             "EDGE_NODE_HOOKS": str(podman.hooks(machine)),
         }
 
-    def _edgectl(self, *words: str, bare: bool = False) -> str:
-        """Return what edgectl prints: run here, where its modules are already."""
-        chosen = () if bare else ("--context", self.context)
-        said, problem = io.StringIO(), io.StringIO()
+    def _edgectl(self, *arguments: str, bare: bool = False) -> str:
+        """Run edgectl in this process, where it is loaded; return its stdout."""
+        context_args = () if bare else ("--context", self.context)
+        stdout, stderr = io.StringIO(), io.StringIO()
         try:
-            with redirect_stdout(said), redirect_stderr(problem):
-                main.main([*chosen, *words])
+            with redirect_stdout(stdout), redirect_stderr(stderr):
+                main.main([*context_args, *arguments])
         except SystemExit as ended:
             if ended.code == Exit.INTERRUPTED:
                 raise KeyboardInterrupt from None
             if ended.code:
-                raise self._failed("edgectl", words, problem.getvalue()) from None
-        return said.getvalue()
+                raise self._failed("edgectl", arguments, stderr.getvalue()) from None
+        return stdout.getvalue()
 
-    def _hub(self, *words: str) -> None:
-        argv = (sys.executable, "-Pm", "hub.cli", *words)
+    def _hub(self, *arguments: str) -> None:
+        argv = (sys.executable, "-Pm", "hub.cli", *arguments)
         done = subprocess.run(argv, capture_output=True, text=True, check=False)
         if done.returncode:
-            raise self._failed(HUB_PROGRAM, words, done.stderr)
+            raise self._failed(HUB_PROGRAM, arguments, done.stderr)
 
-    def _failed(self, program: str, words: Sequence[str], said: str) -> LabError:
-        shown = " ".join((program, *words[:2]))
-        problem = said.strip() or "it said nothing"
-        return LabError(f"cannot bring up lab {self.lab.name}: {shown}: {problem}")
+    def _failed(self, program: str, arguments: Sequence[str], stderr: str) -> LabError:
+        command = " ".join((program, *arguments[:2]))
+        problem = stderr.strip() or "no error output"
+        return LabError(f"cannot bring up lab {self.lab.name}: {command}: {problem}")
 
 
-def _run_of(machine: Machine) -> Path:
-    """Return edge-node's run folder: in the machine's memory, gone with the power."""
+def _run_folder(machine: Machine) -> Path:
+    """Return edge-node's run folder, which is in memory and lost with the power."""
     return machine.run / "node"
 
 
@@ -415,7 +417,7 @@ def _join_file(machine: Machine) -> Path:
 
 
 def check_context(lab: LabLayout) -> None:
-    """Refuse to take the name of a context that is a real fleet's."""
+    """Reject a lab name that is already the context of a real fleet."""
     context = contexts.load().contexts.get(lab.name)
     if (
         context
@@ -423,5 +425,7 @@ def check_context(lab: LabLayout) -> None:
         and str(lab.subnet).rpartition(".")[0] not in context.hub
         and urlsplit(context.hub).hostname != lab.host_of(HUB)
     ):
-        problem = f"cannot bring up lab {lab.name}: a context of that name is yours"
+        problem = (
+            f"cannot bring up lab {lab.name}: another fleet's context has that name"
+        )
         raise ConfigError(f"{problem}; use --name")

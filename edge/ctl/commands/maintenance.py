@@ -1,4 +1,4 @@
-"""`edgectl maintenance`: work at a site without an alert for each pulled plug."""
+"""`edgectl maintenance`: silences a site's alerts during planned work."""
 
 from collections.abc import Mapping
 
@@ -14,52 +14,52 @@ from edge.documents import Maintenance
 @click.command()
 @click.argument("site_name", metavar="[SITE", type=NAME, required=False)
 @click.argument("duration", metavar="2h]", type=LIFETIME, required=False)
-@click.option("--end", "is_ended", is_flag=True, help="It is over already.")
+@click.option("--end", "is_ended", is_flag=True, help="End the maintenance now.")
 @shared
 def maintenance(
-    chosen: Chosen, site_name: str | None, duration: float | None, *, is_ended: bool
+    opts: Chosen, site_name: str | None, duration: float | None, *, is_ended: bool
 ) -> None:
-    """Begin no alerts at SITE for so long; without SITE, show where it is so.
+    """Silence new alerts at SITE for a while; without SITE, list silences.
 
-    It ends by itself. What is still wrong then begins its alert.
+    Maintenance ends by itself. Problems that remain then raise their alerts.
     """
     if site_name is not None and (duration is None) is not is_ended:
-        raise click.UsageError("say for how long, such as 2h, or --end")
+        raise click.UsageError("give a duration, such as 2h, or --end")
     if site_name is None and is_ended:
         raise click.UsageError("--end needs a site")
-    with open_fleet(chosen.context) as opened:
-        opened.sync_trust()
-        opened.fetch("maintenance/")
-        opened.warn()
+    with open_fleet(opts.context) as fleet:
+        fleet.sync_trust()
+        fleet.fetch("maintenance/")
+        fleet.warn()
         if site_name is not None:
-            _sign(opened, site_name, duration or 0.0)
-        quiet = opened.ledger.quiet(opened.now())
-    if chosen.is_json:
-        found = [{"site": site, "until": until} for site, until in quiet.items()]
-        terminal.show(chosen.data(found))
+            _sign(fleet, site_name, duration or 0.0)
+        windows = fleet.ledger.quiet(fleet.now())
+    if opts.is_json:
+        rows = [{"site": site, "until": until} for site, until in windows.items()]
+        terminal.show(opts.data(rows))
     else:
-        terminal.show("\n".join(sentences(quiet)) or "nobody works at any site")
+        terminal.show("\n".join(sentences(windows)) or "no site is in maintenance")
 
 
-def sentences(quiet: Mapping[str, float]) -> tuple[str, ...]:
-    """Return what is so at each site where somebody works."""
+def sentences(windows: Mapping[str, float]) -> tuple[str, ...]:
+    """Return a message for each site that is in maintenance."""
     return tuple(
-        f"site {site}: maintenance until {tables.moment(until)} UTC, no alerts begin"
-        for site, until in sorted(quiet.items())
+        f"site {site}: maintenance until {tables.moment(until)} UTC, alerts silenced"
+        for site, until in sorted(windows.items())
     )
 
 
-def _sign(opened: Fleet, site: str, duration: float) -> None:
-    if not any(row.site == site for row in opened.hub.nodes()):
+def _sign(fleet: Fleet, site: str, duration: float) -> None:
+    if not any(row.site == site for row in fleet.hub.nodes()):
         problem = f"cannot find site {site!r}: no device is there"
         raise not_found(f"{problem}; see `edgectl get nodes`")
-    now = opened.now()
-    made = Maintenance(
-        fleet=opened.context.fleet,
+    now = fleet.now()
+    document = Maintenance(
+        fleet=fleet.context.fleet,
         site=site,
-        version=opened.memory.next_version(f"maintenance/{site}"),
+        version=fleet.memory.next_version(f"maintenance/{site}"),
         until=now + duration,
         issued_at=now,
-        scope=opened.me.scope.name,
+        scope=fleet.me.scope.name,
     )
-    opened.submit(made)
+    fleet.submit(document)

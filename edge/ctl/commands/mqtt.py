@@ -12,7 +12,7 @@ from edge.ctl.output import tables, terminal
 
 @click.group()
 def mqtt() -> None:
-    """Let a dashboard read telemetry."""
+    """Manage read-only MQTT certificates."""
 
 
 @mqtt.command()
@@ -21,30 +21,33 @@ def mqtt() -> None:
     "--folder",
     type=click.Path(file_okay=False, path_type=Path),
     default=Path(),
-    help="Where the three files go.",
+    help="Folder for the three files.",
 )
 @shared
-def certificate(chosen: Chosen, name: str, folder: Path) -> None:
-    """Write NAME.crt, NAME.key and ca.crt for an MQTT client that may only read.
+def certificate(opts: Chosen, name: str, folder: Path) -> None:
+    """Issue a certificate for a read-only MQTT client.
 
-    Run it again before the certificate ends; the files are replaced.
+    Writes NAME.crt, NAME.key and ca.crt. Run this again before the certificate expires;
+    the files are replaced.
     """
     viewing.check(name)
-    with open_fleet(chosen.context) as opened:
-        opened.sync_trust()
-        made = viewing.let_in(opened, name, folder)
-    terminal.tell(f"{made.certificate} holds until {tables.moment(made.ends_at)}")
-    terminal.tell(f"connect to {made.broker} with {name}.crt, {name}.key, ca.crt")
+    with open_fleet(opts.context) as fleet:
+        fleet.sync_trust()
+        issued = viewing.let_in(fleet, name, folder)
+    terminal.tell(
+        f"{issued.certificate} is valid until {tables.moment(issued.ends_at)}"
+    )
+    terminal.tell(f"connect to {issued.broker} with {name}.crt, {name}.key, ca.crt")
 
 
 @mqtt.command("list")
 @shared
-def list_certificates(chosen: Chosen) -> None:
+def list_certificates(opts: Chosen) -> None:
     """List the certificates that have not expired."""
-    with open_fleet(chosen.context) as opened:
-        certificates = opened.hub.certificates()
-    if chosen.is_json:
-        terminal.show(chosen.data(certificates))
+    with open_fleet(opts.context) as fleet:
+        certificates = fleet.hub.certificates()
+    if opts.is_json:
+        terminal.show(opts.data(certificates))
         return
     rows = (
         (
@@ -61,13 +64,13 @@ def list_certificates(chosen: Chosen) -> None:
 @mqtt.command()
 @click.argument("name")
 @shared
-def revoke(chosen: Chosen, name: str) -> None:
-    """Revoke every certificate issued for NAME, and disconnect its client.
+def revoke(opts: Chosen, name: str) -> None:
+    """Revoke NAME's certificates and disconnect its client.
 
     An external broker must also load the hub's new revocation list.
     """
     viewing.check(name)
-    with open_fleet(chosen.context) as opened:
-        opened.hub.revoke_certificates(name)
+    with open_fleet(opts.context) as fleet:
+        fleet.hub.revoke_certificates(name)
     terminal.tell(f"revoked the MQTT certificates of {name}")
     terminal.tell(viewing.EXTERNAL_BROKER)

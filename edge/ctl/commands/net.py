@@ -1,4 +1,4 @@
-"""`edgectl net`: who calls whom by name, and why not."""
+"""`edgectl net`: lists services and diagnoses connectivity between workloads."""
 
 from collections.abc import Mapping
 
@@ -16,10 +16,10 @@ LIST = "list"
 
 
 class Net(click.Group):
-    """A group that lists services where no other command of it is named."""
+    """A click group that runs `list` if no subcommand is given."""
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
-        """Take the first word for a service's name if it is no command."""
+        """Treat the first argument as a service name unless it is a subcommand."""
         known = {*self.commands, *self.get_help_option_names(ctx)}
         is_named = bool(args) and args[0] in known
         return super().parse_args(ctx, args if is_named else [LIST, *args])
@@ -27,31 +27,31 @@ class Net(click.Group):
 
 @click.group(cls=Net)
 def net() -> None:
-    """Show who calls whom by name, and why not.
+    """List services and test connectivity.
 
-    `edgectl net` alone is `edgectl net list`.
+    `edgectl net` is short for `edgectl net list`.
     """
 
 
 @net.command(LIST)
 @click.argument("name", default="", shell_complete=DEPLOYMENTS)
 @shared
-def list_services(chosen: Chosen, name: str) -> None:
-    """List services: address, ports, healthy replicas, who may call them.
+def list_services(opts: Chosen, name: str) -> None:
+    """List services with their ports, health and allowed callers.
 
     NAME is a deployment, a workload, or the address of a service.
     """
-    with open_fleet(chosen.context) as opened:
-        deployments = _signed(opened)
-        replicas = opened.hub.replicas()
+    with open_fleet(opts.context) as fleet:
+        deployments = _fetch_deployments(fleet)
+        replicas = fleet.hub.replicas()
     rows = services.rows(deployments, replicas)
-    found = [row for row in rows if services.is_meant(row, name)]
-    if name and not found:
+    matches = [row for row in rows if services.is_meant(row, name)]
+    if name and not matches:
         raise not_found(services.missing(deployments, name))
-    if chosen.is_json:
-        terminal.show(chosen.data(found))
-    elif found:
-        terminal.show(services.table(found, is_wide=chosen.is_wide))
+    if opts.is_json:
+        terminal.show(opts.data(matches))
+    elif matches:
+        terminal.show(services.table(matches, is_wide=opts.is_wide))
     else:
         terminal.tell(f"there is no service yet: {services.ADVICE}")
 
@@ -60,22 +60,22 @@ def list_services(chosen: Chosen, name: str) -> None:
 @click.argument("caller")
 @click.argument("service")
 @shared
-def why(chosen: Chosen, caller: str, service: str) -> None:
-    """Say whether CALLER can call SERVICE, and what is in the way; 1 when something is.
+def why(opts: Chosen, caller: str, service: str) -> None:
+    """Explain whether CALLER can call SERVICE; exit with 1 if it cannot.
 
-    Both are workloads such as shop/db. SERVICE may be the name that CALLER knows.
+    Both are workloads such as shop/db. SERVICE may be the short name that CALLER uses.
     """
-    with open_fleet(chosen.context) as opened:
-        deployments = _signed(opened)
+    with open_fleet(opts.context) as fleet:
+        deployments = _fetch_deployments(fleet)
         ends = way.ends(deployments, caller, service)
-        replicas, nodes = opened.hub.replicas(), opened.hub.nodes()
-        found = way.examine(deployments, replicas, nodes, ends)
+        replicas, nodes = fleet.hub.replicas(), fleet.hub.nodes()
+        results = way.examine(deployments, replicas, nodes, ends)
         callers = ping.callers(replicas, ends[0])
-        if callers and not findings.problems(found) and opened.signs_unasked:
-            tried = ping.ping(opened, callers, ends[1])
-            found = (*found, ping.judged(tried, ends[1]))
-    terminal.show(chosen.data(found) if chosen.is_json else findings.lines(found))
-    if findings.problems(found):
+        if callers and not findings.problems(results) and fleet.signs_unasked:
+            attempts = ping.ping(fleet, callers, ends[1])
+            results = (*results, ping.judged(attempts, ends[1]))
+    terminal.show(opts.data(results) if opts.is_json else findings.lines(results))
+    if findings.problems(results):
         raise Ended(Exit.FAILURE, f"{ends[0]} cannot call {ends[1]}")
 
 
@@ -83,45 +83,46 @@ def why(chosen: Chosen, caller: str, service: str) -> None:
 @click.argument("caller")
 @click.argument("service")
 @shared
-def try_calls(chosen: Chosen, caller: str, service: str) -> None:
-    """Call each replica of SERVICE as CALLER would; 1 when one does not answer.
+def try_calls(opts: Chosen, caller: str, service: str) -> None:
+    """Test connections from CALLER to each replica of SERVICE.
 
-    Both are workloads such as shop/db. SERVICE may be the name that CALLER knows.
+    Exits with 1 if one fails. Both are workloads such as shop/db. SERVICE may be the
+    short name that CALLER uses.
     """
-    with open_fleet(chosen.context) as opened:
-        ends = way.ends(_signed(opened), caller, service)
-        callers = ping.callers(opened.hub.replicas(ends[0].partition("/")[0]), ends[0])
+    with open_fleet(opts.context) as fleet:
+        ends = way.ends(_fetch_deployments(fleet), caller, service)
+        callers = ping.callers(fleet.hub.replicas(ends[0].partition("/")[0]), ends[0])
         if not callers:
-            raise Ended(Exit.FAILURE, f"{ends[0]} runs on no device")
-        found = ping.ping(opened, callers, ends[1])
-    terminal.show(chosen.data(found) if chosen.is_json else ping.table(found))
-    if any(each.seconds is None for each in found):
-        raise Ended(Exit.FAILURE, f"{ends[0]} does not reach all of {ends[1]}")
+            raise Ended(Exit.FAILURE, f"{ends[0]} is not running")
+        results = ping.ping(fleet, callers, ends[1])
+    terminal.show(opts.data(results) if opts.is_json else ping.table(results))
+    if any(each.seconds is None for each in results):
+        raise Ended(Exit.FAILURE, f"{ends[0]} cannot reach every replica of {ends[1]}")
 
 
 @net.command("links")
 @click.argument("nodes", nargs=-1, shell_complete=NODES)
 @shared
-def show_links(chosen: Chosen, nodes: tuple[str, ...]) -> None:
-    """Show the tunnels between devices, as NODES tell, or up to 20 devices."""
-    with open_fleet(chosen.context) as opened:
-        found = inquiry.ask(opened, nodes)
-    for name, why in found.missing.items():
+def show_links(opts: Chosen, nodes: tuple[str, ...]) -> None:
+    """Show the tunnels of NODES (default: up to 20 devices)."""
+    with open_fleet(opts.context) as fleet:
+        result = inquiry.ask(fleet, nodes)
+    for name, why in result.missing.items():
         terminal.tell(f"{name}: {why}")
-    if found.missing and not found.told:
+    if result.missing and not result.told:
         raise Ended(Exit.FAILURE, "no device answered")
-    rows = links.rows(found.told)
-    if chosen.is_json:
-        terminal.show(chosen.data(rows))
+    rows = links.rows(result.told)
+    if opts.is_json:
+        terminal.show(opts.data(rows))
     elif rows:
         terminal.show(links.table(rows))
-    elif found.told:
-        terminal.tell("there is no tunnel: devices make them once a workload `serves`")
+    elif result.told:
+        terminal.tell("no tunnels: devices create them once a workload has `serves`")
 
 
-def _signed(opened: Fleet) -> Mapping[str, Deployment]:
-    """Return what operators signed, by name."""
-    opened.sync_trust()
-    opened.fetch("deployment/")
-    opened.warn()
-    return opened.ledger.deployments
+def _fetch_deployments(fleet: Fleet) -> Mapping[str, Deployment]:
+    """Return the verified deployments by name."""
+    fleet.sync_trust()
+    fleet.fetch("deployment/")
+    fleet.warn()
+    return fleet.ledger.deployments

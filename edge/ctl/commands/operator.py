@@ -1,4 +1,4 @@
-"""`edgectl operator`: root says who may sign what runs, where, and until when."""
+"""`edgectl operator`: manages who may sign deployments, where and until when."""
 
 import sys
 import time
@@ -22,39 +22,44 @@ from edge.legible import counted
 from edge.sealing import SigningKey, can_seal, is_key
 
 root_key = click.option(
-    "--root-key", type=click.Path(path_type=Path), help="Where the root key is."
+    "--root-key", type=click.Path(path_type=Path), help="Path of the root key."
 )
 
 
 NOT_ENDED = (
-    "cannot end what a removed operator signed with its own key: run `edgectl token "
+    "cannot clean up after an operator with its own removed key: run `edgectl token "
     "revoke` and `edgectl delete` as another operator"
 )
 
 
 @click.group()
 def operator() -> None:
-    """Say who may sign what runs."""
+    """Manage operators and their access."""
 
 
 @operator.command()
 @click.argument("name")
-@click.option("--key", required=True, help="From `edgectl key make`.")
-@click.option("--seal", required=True, help="From `edgectl key make`.")
-@click.option("--scope", "scope_name", default="", help="A name for the limits.")
+@click.option("--key", required=True, help="Signing key from `edgectl key make`.")
+@click.option("--seal", required=True, help="Encryption key from `edgectl key make`.")
+@click.option("--scope", "scope_name", default="", help="Name of the operator's scope.")
 @click.option(
-    "--site", "sites", type=NAME, multiple=True, help="Only this site; repeatable."
+    "--site", "sites", type=NAME, multiple=True, help="Limit to this site; repeatable."
 )
-@click.option("--label", "labels", multiple=True, help="Only key=value; repeatable.")
-@click.option("--host", is_flag=True, help="Let its work reach devices themselves.")
 @click.option(
-    "--expires", type=LIFETIME, default=trust_chain.OPERATOR_FOR, help="365d."
+    "--label", "labels", multiple=True, help="Limit to key=value; repeatable."
 )
-@click.option("--yes", is_flag=True, help="Do not ask.")
+@click.option("--host", is_flag=True, help="Allow workloads with host access.")
+@click.option(
+    "--expires",
+    type=LIFETIME,
+    default=trust_chain.OPERATOR_FOR,
+    help="Lifetime of the key (default: 365d).",
+)
+@click.option("--yes", is_flag=True, help="Skip confirmation.")
 @root_key
 @shared
-def add(  # noqa: PLR0913 - one parameter for each thing root says
-    chosen: Chosen,
+def add(  # noqa: PLR0913 - one parameter for each option
+    opts: Chosen,
     *,
     name: str,
     key: str,
@@ -67,15 +72,17 @@ def add(  # noqa: PLR0913 - one parameter for each thing root says
     yes: bool,
     root_key: Path | None,
 ) -> None:
-    """Let NAME sign, or renew it until a later day.
+    """Add operator NAME, or extend its expiry.
 
-    With a scope (--site, --label, --scope) NAME deploys what stays in its container.
-    --host adds what reaches the device itself: its folders, devices, network "host",
-    capabilities, set-uid programs, seccomp off. The hub and every device must run a
-    version that knows it first: others take no word of root while NAME has it.
+    With a scope (--site, --label, --scope), NAME can deploy only workloads without host
+    access. --host allows host folders, devices, network "host", capabilities, set-uid
+    programs and disabling seccomp. Upgrade the hub and every device first: versions
+    that do not know --host reject all trust updates while NAME has it.
     """
     if not (is_key(key) and can_seal(seal)):
-        raise ConfigError("cannot add an operator: --key and --seal are no public keys")
+        raise ConfigError(
+            "cannot add an operator: --key and --seal must be public keys"
+        )
     limits = Scope(
         name=scope_name or (name if sites or labels else ""),
         sites=tuple(sorted(sites)),
@@ -84,20 +91,20 @@ def add(  # noqa: PLR0913 - one parameter for each thing root says
     )
     if host and not limits.name:
         problem = "cannot add --host to an operator without a scope"
-        raise ConfigError(f"{problem}: it reaches devices anyway; leave --host out")
+        raise ConfigError(f"{problem}: it has host access anyway; omit --host")
     now = time.time()
-    made = Operator(
+    entry = Operator(
         name=name, key=key, seal=seal, expires_at=now + expires, scope=limits
     )
-    with open_fleet(chosen.context) as opened:
+    with open_fleet(opts.context) as fleet:
         if host:
-            _check_host(opened, is_yes=yes)
-        signer = _ready(opened, root_key)
-        version = opened.memory.next_version("trust")
+            _check_host(fleet, is_yes=yes)
+        signer = _sync_and_unlock_root(fleet, root_key)
+        version = fleet.memory.next_version("trust")
         _publish(
-            opened, trust_chain.with_operator(opened.trust, made, version, now), signer
+            fleet, trust_chain.with_operator(fleet.trust, entry, version, now), signer
         )
-    until = tables.moment(made.expires_at)
+    until = tables.moment(entry.expires_at)
     terminal.tell(f"{name} may sign until {until} {tables.scope(limits)}".rstrip())
 
 
@@ -105,89 +112,93 @@ def add(  # noqa: PLR0913 - one parameter for each thing root says
 @click.argument("name")
 @root_key
 @shared
-def renew(chosen: Chosen, name: str, root_key: Path | None) -> None:
-    """Let NAME sign for another 365 days, with the same key and scope."""
+def renew(opts: Chosen, name: str, root_key: Path | None) -> None:
+    """Renew operator NAME for 365 days, with the same key and scope."""
     now = time.time()
-    with open_fleet(chosen.context) as opened:
-        signer = _ready(opened, root_key)
-        found = [each for each in opened.trust.operators if each.name == name]
-        if not found:
-            raise ConfigError(f"cannot renew operator {name!r}: root names no such")
+    with open_fleet(opts.context) as fleet:
+        signer = _sync_and_unlock_root(fleet, root_key)
+        matches = [each for each in fleet.trust.operators if each.name == name]
+        if not matches:
+            raise ConfigError(f"cannot renew operator {name!r}: no such operator")
         until = now + trust_chain.OPERATOR_FOR
-        made = msgspec.structs.replace(found[0], expires_at=until)
-        version = opened.memory.next_version("trust")
+        entry = msgspec.structs.replace(matches[0], expires_at=until)
+        version = fleet.memory.next_version("trust")
         _publish(
-            opened, trust_chain.with_operator(opened.trust, made, version, now), signer
+            fleet, trust_chain.with_operator(fleet.trust, entry, version, now), signer
         )
     terminal.tell(f"{name} may sign until {tables.moment(until)}")
 
 
 @operator.command()
 @click.argument("name")
-@click.option("--revoke-tokens", is_flag=True, help="And the devices that joined.")
-@click.option("--delete-deployments", is_flag=True, help="End what NAME deployed last.")
+@click.option("--revoke-tokens", is_flag=True, help="Revoke its tokens and devices.")
+@click.option(
+    "--delete-deployments", is_flag=True, help="Delete what it deployed last."
+)
 @root_key
 @shared
 def remove(
-    chosen: Chosen,
+    opts: Chosen,
     name: str,
     *,
     revoke_tokens: bool,
     delete_deployments: bool,
     root_key: Path | None,
 ) -> None:
-    """Take NAME's right to sign away.
+    """Remove operator NAME.
 
-    Its join tokens let nobody in from then on, and its approvals no longer count for
+    Its join tokens admit no more devices, and its approvals no longer count for
     secrets. Its MQTT certificates, dashboard links and metrics tokens stop working.
-    What else it signed stays: it is listed, and can be ended here as well.
+    Everything else that it signed stays in force and is listed, so that you can remove
+    it too.
     """
-    with open_fleet(chosen.context) as opened:
-        signer = _ready(opened, root_key)
-        version = opened.memory.next_version("trust")
-        made = trust_chain.without_operator(opened.trust, name, version, time.time())
-        removed = next(each for each in opened.trust.operators if each.name == name)
-        found = _left_by(opened, removed.key)
-        certificates = [] if found is None else _certificate_lines(opened, removed)
-        _publish(opened, made, signer)
+    with open_fleet(opts.context) as fleet:
+        signer = _sync_and_unlock_root(fleet, root_key)
+        version = fleet.memory.next_version("trust")
+        document = trust_chain.without_operator(fleet.trust, name, version, time.time())
+        removed = next(each for each in fleet.trust.operators if each.name == name)
+        signed = _find_leftovers(fleet, removed.key)
+        certificates = [] if signed is None else _certificate_lines(fleet, removed)
+        _publish(fleet, document, signer)
         terminal.tell(f"{name} may no longer sign")
-        if found is None:
-            if opened.trust.hubs and (revoke_tokens or delete_deployments):
+        if signed is None:
+            if fleet.trust.hubs and (revoke_tokens or delete_deployments):
                 raise Ended(Exit.FAILURE, NOT_ENDED)
             return
         for line in certificates:
             terminal.tell(f"  {line}")
-        for line in found.lines():
+        for line in signed.lines():
             terminal.tell(f"  it signed {line}")
-        _end(opened, found, tokens=revoke_tokens, deployments=delete_deployments)
+        _clean_up(fleet, signed, tokens=revoke_tokens, deployments=delete_deployments)
 
 
-def _left_by(opened: Fleet, key: str) -> Leftovers | None:
-    """Return what a key signed, None where nobody can ask the hub for it.
+def _find_leftovers(fleet: Fleet, key: str) -> Leftovers | None:
+    """Return what a key signed, or None if the hub cannot be queried.
 
-    That takes an operator. Root needs none to remove a key, which may be stolen.
+    Querying needs an operator key. Root needs none to remove a key, which may be
+    stolen.
     """
-    if not opened.trust.hubs:
+    if not fleet.trust.hubs:
         return None
-    why = "that takes another operator's key"
-    if (opened.folder / OPERATOR_KEY).exists() and opened.public != key:
+    why = "this needs another operator's key"
+    if (fleet.folder / OPERATOR_KEY).exists() and fleet.public != key:
         try:
-            opened.fetch(*DEVICES, "deployment/")
-            opened.warn()
-            return leftovers.of(opened.ledger, key)
+            fleet.fetch(*DEVICES, "deployment/")
+            fleet.warn()
+            return leftovers.of(fleet.ledger, key)
         except EdgeError as error:
             why = str(error)
     advice = "see `edgectl token list` and `get deployments`"
-    terminal.tell(f"cannot say what it signed: {why}; {advice}")
+    terminal.tell(f"cannot list what it signed: {why}; {advice}")
     return None
 
 
-def _certificate_lines(opened: Fleet, removed: Operator) -> list[str]:
+def _certificate_lines(fleet: Fleet, removed: Operator) -> list[str]:
     """Describe the MQTT certificates that the removal revokes; call it beforehand."""
     if removed.scope.name:
         return []
     try:
-        names = leftovers.certificate_names(opened.hub.certificates(), removed.name)
+        names = leftovers.certificate_names(fleet.hub.certificates(), removed.name)
     except EdgeError as error:
         return [f"warning: its MQTT certificates may still be valid: {error}"]
     lines = [
@@ -198,49 +209,51 @@ def _certificate_lines(opened: Fleet, removed: Operator) -> list[str]:
     return [*lines, viewing.EXTERNAL_BROKER] if lines else []
 
 
-def _end(opened: Fleet, found: Leftovers, *, tokens: bool, deployments: bool) -> None:
-    """End what is wanted; a person at a terminal is asked about the rest."""
-    devices = counted(sum(map(len, found.tokens.values())), "device")
-    question = f"Revoke these tokens, and {devices} that joined by them?"
-    if found.tokens and (tokens or _wants(question)):
-        opened.submit(revocation(opened, vouchers=tuple(found.tokens)))
-        terminal.tell(f"revoked {', '.join(found.tokens)} and {devices}")
-    question = f"Delete {', '.join(found.deployments)}?"
-    if found.deployments and (deployments or _wants(question)):
-        opened.submit(*map(opened.end_of, found.deployments))
-        terminal.tell(f"deleted {', '.join(found.deployments)}")
+def _clean_up(
+    fleet: Fleet, signed: Leftovers, *, tokens: bool, deployments: bool
+) -> None:
+    """Revoke and delete as the options ask; prompt on a terminal for the rest."""
+    devices = counted(sum(map(len, signed.tokens.values())), "device")
+    question = f"Revoke these tokens, and {devices} that joined with them?"
+    if signed.tokens and (tokens or _confirm(question)):
+        fleet.submit(revocation(fleet, vouchers=tuple(signed.tokens)))
+        terminal.tell(f"revoked {', '.join(signed.tokens)} and {devices}")
+    question = f"Delete {', '.join(signed.deployments)}?"
+    if signed.deployments and (deployments or _confirm(question)):
+        fleet.submit(*map(fleet.end_of, signed.deployments))
+        terminal.tell(f"deleted {', '.join(signed.deployments)}")
 
 
-def _wants(question: str) -> bool:
+def _confirm(question: str) -> bool:
     return sys.stdin.isatty() and click.confirm(question, err=True)
 
 
 @operator.command("list")
 @shared
-def list_operators(chosen: Chosen) -> None:
-    """List who may sign."""
-    with open_fleet(chosen.context) as opened:
-        found = opened.trust.operators
-    if chosen.is_json:
+def list_operators(opts: Chosen) -> None:
+    """List operators."""
+    with open_fleet(opts.context) as fleet:
+        operators = fleet.trust.operators
+    if opts.is_json:
         fields = ("name", "key", "seal", "expires_at", "scope")
-        terminal.show(chosen.data([tables.picked(each, fields) for each in found]))
+        terminal.show(opts.data([tables.picked(each, fields) for each in operators]))
         return
     rows = (
         (each.name, tables.moment(each.expires_at), tables.scope(each.scope), each.key)
-        for each in found
+        for each in operators
     )
-    terminal.show(tables.table(("NAME", "UNTIL", "SCOPE", "KEY"), rows))
+    terminal.show(tables.table(("NAME", "EXPIRES", "SCOPE", "KEY"), rows))
 
 
-def _check_host(opened: Fleet, *, is_yes: bool) -> None:
-    """Refuse what the hub or a device cannot read, and ask about those not known."""
-    if opened.trust.hubs:
-        opened.sync_trust()
-        trust_chain.check_host(opened.hub.word().schema, _devices(opened))
+def _check_host(fleet: Fleet, *, is_yes: bool) -> None:
+    """Reject --host if the hub or a device is too old; prompt about unknown ones."""
+    if fleet.trust.hubs:
+        fleet.sync_trust()
+        trust_chain.check_host(fleet.hub.word().schema, _devices(fleet))
     needed = "the hub and every device must run this version of Tutti, or a later one"
-    terminal.tell(f"--host: {needed};")
-    terminal.tell("  an older one takes no word of root while an operator has --host")
-    terminal.tell("  that goes for devices that never reported, or join later, too")
+    terminal.tell(f"warning: --host: {needed};")
+    terminal.tell("  older ones reject all trust updates while an operator has --host;")
+    terminal.tell("  this includes devices that have never reported, or join later")
     if is_yes:
         return
     if not sys.stdin.isatty():
@@ -249,30 +262,30 @@ def _check_host(opened: Fleet, *, is_yes: bool) -> None:
     click.confirm("Are they all new enough?", abort=True, err=True)
 
 
-def _devices(opened: Fleet) -> tuple[NodeRow, ...]:
-    """Return what the hub knows of them; it tells only operators, and root is none."""
-    why = "that takes an operator's key"
-    if (opened.folder / OPERATOR_KEY).exists():
+def _devices(fleet: Fleet) -> tuple[NodeRow, ...]:
+    """Return the hub's device list, which needs an operator key, not the root key."""
+    why = "this needs an operator's key"
+    if (fleet.folder / OPERATOR_KEY).exists():
         try:
-            return opened.hub.nodes()
+            return fleet.hub.nodes()
         except EdgeError as error:
             why = str(error)
     advice = "see `edgectl get nodes -o wide`"
-    terminal.tell(f"cannot see whether a device is too old: {why}; {advice}")
+    terminal.tell(f"cannot check whether a device is too old: {why}; {advice}")
     return ()
 
 
-def _ready(opened: Fleet, path: Path | None) -> SigningKey:
-    """Return the root key, with the fleet's trust as new as the hub has it."""
-    if opened.trust.hubs:
-        opened.sync_trust()
-    return opened.root(path)
+def _sync_and_unlock_root(fleet: Fleet, path: Path | None) -> SigningKey:
+    """Fetch the newest trust document and return the root key."""
+    if fleet.trust.hubs:
+        fleet.sync_trust()
+    return fleet.root(path)
 
 
-def _publish(opened: Fleet, document: Trust, signer: SigningKey) -> None:
-    """Hand the document in, or keep it here while there is no hub."""
+def _publish(fleet: Fleet, document: Trust, signer: SigningKey) -> None:
+    """Sign and submit a trust document, or store it locally if there is no hub yet."""
     sealed = documents.sign(document, signer)
-    if opened.trust.hubs:
-        opened.hand_in([document], [sealed])
+    if fleet.trust.hubs:
+        fleet.hand_in([document], [sealed])
     else:
-        opened.keep(sealed)
+        fleet.keep(sealed)

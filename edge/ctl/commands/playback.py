@@ -1,6 +1,6 @@
-"""What a simulated world leaves to tell: a timeline, and what became of each replica.
+"""Runs a simulation and formats its timeline and the outcome for each replica.
 
-Second 0 of a story is when every device had met the others and everything ran.
+Second 0 of the timeline is when all devices had found each other and everything ran.
 """
 
 from collections.abc import Callable
@@ -15,34 +15,34 @@ from edge.sim.verdict.fates import Fate
 from edge.sim.world import World
 
 SETTLED = 30.0
-"""The world's time of second 0."""
+"""The simulated time of the timeline's second 0."""
 STEP = 10.0
-"""Seconds of the world between two words on how far it is."""
+"""Simulated seconds between progress updates."""
 LEFT_OUT = frozenset({"alive", "moved"})
-"""What every device says of every other, and people need not read: JSON has it."""
+"""Events that every device reports about every other; shown only in JSON."""
 SHOWN_GAP = 0.05
-"""Seconds of a gap that are worth a word."""
+"""Seconds; shorter outages are not reported."""
 
 
 class Replica(msgspec.Struct, frozen=True, kw_only=True):
-    """What became of one replica."""
+    """The outcome of a simulation for one replica."""
 
     replica: str
     nodes: tuple[str, ...]
-    """Who runs it at the end."""
+    """The devices that run it at the end."""
     term: int
     gaps: tuple[tuple[float, float], ...]
-    """When nobody answered: from, to."""
+    """Its outages, each as start and end."""
     takeovers: int
     doubled_seconds: float
     why: str
-    """Why nobody runs it, "" if somebody does."""
+    """Why no device runs it, "" if one does."""
     job: str = ""
-    """Of work that ends: how it stands at the end, and where."""
+    """For a job: its final state and device."""
 
 
 class Told(msgspec.Struct, frozen=True, kw_only=True):
-    """One line of the story."""
+    """One event in a simulation's timeline."""
 
     at: float
     node: str
@@ -53,43 +53,43 @@ class Told(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Story(msgspec.Struct, frozen=True, kw_only=True):
-    """All of it; what ``-o json`` prints."""
+    """The result of a simulation, as ``-o json`` prints it."""
 
     seed: int
     seconds: float
     devices: dict[str, int]
-    """Site → how many."""
+    """Site → number of devices."""
     timeline: tuple[Told, ...]
     replicas: tuple[Replica, ...]
     unmatched: tuple[str, ...]
-    """Workloads that no device is for."""
+    """Workloads that match no device."""
     digest: str
-    """The same for the same question to the same version, to the last datagram."""
+    """A hash of every datagram; equal for the same scenario and Tutti version."""
 
 
-def play(asked: Scenario, tick: Callable[[float], None] = lambda _: None) -> Story:
-    """Let it happen, and tell it; ``tick`` hears the seconds that were played."""
-    world = World(asked)
+def play(scenario: Scenario, tick: Callable[[float], None] = lambda _: None) -> Story:
+    """Run a scenario; ``tick`` is called with the simulated seconds of each step."""
+    world = World(scenario)
     _run(world, tick)
     unmatched = world.hub.state.placement.unmatched
     return Story(
-        seed=asked.seed,
-        seconds=asked.lasts - SETTLED,
-        devices=dict(asked.sites),
-        timeline=(*_beginning(world), *_lines(world)),
+        seed=scenario.seed,
+        seconds=scenario.lasts - SETTLED,
+        devices=dict(scenario.sites),
+        timeline=(*_initial_entries(world), *_lines(world)),
         replicas=tuple(_replica(each) for each in fates.fates(world, SETTLED)),
         unmatched=tuple(f"{each.deployment}/{each.workload}" for each in unmatched),
         digest=world.trace.digest,
     )
 
 
-def told(story: Story) -> str:
-    """Return it for people: what happened in order, then each replica."""
-    lines = [_line(each) for each in story.timeline if each.kind not in LEFT_OUT]
-    titles = ("REPLICA", "AT THE END", "NO ANSWER", "TAKEOVERS", "TWICE")
-    rows = (_row(each) for each in story.replicas)
-    lost = [f"{each}: no device is for it; see --label" for each in story.unmatched]
-    return "\n".join([*lines, "", tables.table(titles, rows), *lost])
+def told(result: Story) -> str:
+    """Format the timeline, followed by a table of replicas."""
+    lines = [_line(each) for each in result.timeline if each.kind not in LEFT_OUT]
+    titles = ("REPLICA", "FINAL NODE", "DOWNTIME", "TAKEOVERS", "RAN TWICE")
+    rows = (_row(each) for each in result.replicas)
+    unmatched = [f"{each}: no device matches; see --label" for each in result.unmatched]
+    return "\n".join([*lines, "", tables.table(titles, rows), *unmatched])
 
 
 def _run(world: World, tick: Callable[[float], None]) -> None:
@@ -100,8 +100,8 @@ def _run(world: World, tick: Callable[[float], None]) -> None:
         tick(world.kernel.now - before)
 
 
-def _beginning(world: World) -> list[Told]:
-    """Return who ran what when the story begins."""
+def _initial_entries(world: World) -> list[Told]:
+    """Return an entry for each replica that is running at second 0."""
     ran = fates.holders(world.record, SETTLED)
     return [
         Told(at=0.0, node=each.node, kind="runs", replica=each.slot, term=each.term)
@@ -110,10 +110,10 @@ def _beginning(world: World) -> list[Told]:
 
 
 def _lines(world: World) -> list[Told]:
-    return [_told(each) for each in world.trace.lines if each.at > SETTLED]
+    return [_entry(each) for each in world.trace.lines if each.at > SETTLED]
 
 
-def _told(line: Line) -> Told:
+def _entry(line: Line) -> Told:
     return Told(
         at=round(line.at - SETTLED, 3),
         node=line.node,
@@ -138,18 +138,20 @@ def _replica(fate: Fate) -> Replica:
     )
 
 
-def _line(told: Told) -> str:
-    term = f" (term {told.term})" if told.term else ""
-    subject = f"{told.replica}{term}" if told.replica else ""
-    said = told.text
-    if told.kind == "takeover":  # why was said when the device was held dead
-        said = said.partition(" (")[0]
-    text = ": ".join(each for each in (subject, said) if each)
-    return f"{told.at:9.3f} s  {told.node:<6}  {told.kind:<9} {text}".rstrip()
+def _line(entry: Told) -> str:
+    term = f" (term {entry.term})" if entry.term else ""
+    subject = f"{entry.replica}{term}" if entry.replica else ""
+    detail = entry.text
+    if (
+        entry.kind == "takeover"
+    ):  # the reason was shown when the device was declared dead
+        detail = detail.partition(" (")[0]
+    text = ": ".join(each for each in (subject, detail) if each)
+    return f"{entry.at:9.3f} s  {entry.node:<6}  {entry.kind:<9} {text}".rstrip()
 
 
 def _row(replica: Replica) -> tuple[str, ...]:
-    where = replica.job or ", ".join(replica.nodes) or f"nobody: {replica.why}"
-    gone = " + ".join(f"{end - begin:.1f} s" for begin, end in replica.gaps)
+    where = replica.job or ", ".join(replica.nodes) or f"none: {replica.why}"
+    downtime = " + ".join(f"{end - begin:.1f} s" for begin, end in replica.gaps)
     twice = f"{replica.doubled_seconds:.1f} s" if replica.doubled_seconds else ""
-    return (replica.replica, where, gone, str(replica.takeovers or ""), twice)
+    return (replica.replica, where, downtime, str(replica.takeovers or ""), twice)

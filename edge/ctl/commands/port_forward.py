@@ -1,4 +1,4 @@
-"""`edgectl port-forward`: a port of a container, on this machine."""
+"""`edgectl port-forward`: forwards a local port to a container."""
 
 import re
 import socket
@@ -26,31 +26,31 @@ READ = 16 * 1024  # bytes
 @click.argument("workload", shell_complete=DEPLOYMENTS)
 @click.argument("ports", metavar="[LOCAL:]PORT")
 @shared
-def port_forward(chosen: Chosen, workload: str, ports: str) -> None:
-    """Reach PORT of a container of WORKLOAD at 127.0.0.1, until Ctrl-C.
+def port_forward(opts: Chosen, workload: str, ports: str) -> None:
+    """Forward a port on 127.0.0.1 to PORT of a WORKLOAD container.
 
-    Only this machine can connect, and nothing is opened on the device. LOCAL 0 takes a
-    free port.
+    It runs until Ctrl-C. Only this machine can connect, and no port is opened on the
+    device. LOCAL 0 picks a free port.
     """
-    local, remote = _parsed(ports)
-    with open_fleet(chosen.context) as opened, _listen(local) as listening:
-        row = targets.one(calling.replicas(opened, workload), workload)
-        calling.device(opened, row.node)
-        opened.operator  # noqa: B018 - asks for its passphrase now, not in a thread
-        place = f"http://{HERE}:{listening.getsockname()[1]}"
-        terminal.tell(f"{place} is port {remote} of {row.slot} on {row.node}; Ctrl-C")
+    local, remote = _parse_ports(ports)
+    with open_fleet(opts.context) as fleet, _listen(local) as listener:
+        row = targets.one(calling.replicas(fleet, workload), workload)
+        calling.device(fleet, row.node)
+        fleet.operator  # noqa: B018 - asks for its passphrase now, not in a thread
+        url = f"http://{HERE}:{listener.getsockname()[1]}"
+        terminal.tell(f"forwarding {url} to port {remote} of {row.slot} on {row.node}")
         while True:
-            connection = listening.accept()[0]
+            connection = listener.accept()[0]
             body = Forward(slot=row.slot, port=remote)
-            work = (opened, row.node, body, connection)
+            work = (fleet, row.node, body, connection)
             threading.Thread(target=_serve, args=work, daemon=True).start()
 
 
-def _parsed(text: str) -> tuple[int, int]:
-    found = PORTS.fullmatch(text)
-    if found:
-        remote = int(found[2])
-        local = int(found[1]) if found[1] else remote
+def _parse_ports(text: str) -> tuple[int, int]:
+    match = PORTS.fullmatch(text)
+    if match:
+        remote = int(match[2])
+        local = int(match[1]) if match[1] else remote
         if local <= PORT_MAX and 0 < remote <= PORT_MAX:
             return local, remote
     raise Ended(Exit.USAGE, f"cannot forward {text!r}: write 80, or 8080:80")
@@ -64,12 +64,14 @@ def _listen(port: int) -> socket.socket:
         raise ConfigError(f"{problem}; choose another, as 8080:80") from error
 
 
-def _serve(opened: Fleet, node: str, body: Forward, connection: socket.socket) -> None:
-    """Serve one connection to its end."""
+def _serve(fleet: Fleet, node: str, body: Forward, connection: socket.socket) -> None:
+    """Proxy one connection until it closes."""
     try:
-        with calling.call(opened, node, "port-forward", body) as stream:
+        with calling.call(fleet, node, "port-forward", body) as stream:
             connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-            threading.Thread(target=_up, args=(connection, stream), daemon=True).start()
+            threading.Thread(
+                target=_send_upstream, args=(connection, stream), daemon=True
+            ).start()
             with suppress(OSError):
                 while (piece := stream.take()) is not None:
                     connection.sendall(piece)
@@ -77,11 +79,11 @@ def _serve(opened: Fleet, node: str, body: Forward, connection: socket.socket) -
         terminal.tell(f"edgectl: {error}")
     finally:
         with connection, suppress(OSError):
-            # Closing it ends nothing while the other thread waits for more.
+            # close() alone has no effect while the other thread is blocked in recv().
             connection.shutdown(socket.SHUT_RDWR)
 
 
-def _up(connection: socket.socket, stream: Stream) -> None:
+def _send_upstream(connection: socket.socket, stream: Stream) -> None:
     with suppress(OSError, EdgeError):
         while content := connection.recv(READ):
             stream.send(content)

@@ -1,4 +1,4 @@
-"""`edgectl registry`: one login for all devices that fetch images there."""
+"""`edgectl registry`: manages the fleet's registry logins and mirrors."""
 
 import codecs
 import getpass
@@ -29,34 +29,34 @@ from edge.registry.access import DOCKER_HUB, OWNER, Access, places
 from edge.registry.client import Client
 from edge.registry.connection import NoTls
 
-CA_MAX = 32 * 1024  # bytes; a secret has room for twice as much
+CA_MAX = 32 * 1024  # bytes; a secret can hold twice as much
 DER = b"0"
-"""Begins a certificate as Windows exports it (ASN.1's SEQUENCE); PEM is text."""
+"""The first byte of a DER certificate (ASN.1 SEQUENCE), as Windows exports it."""
 PASSWORD_MAX = 16 * 1024  # bytes; tokens of cloud registries have some thousand
 HOST = re.compile(r"(?:[A-Za-z0-9.-]+|\[[0-9a-fA-F:]+\])(?::\d{1,5})?")
 FOLDER = re.compile(r"[a-z0-9]+(?:[._/-]+[a-z0-9]+)*")
 
 
 class Registry(click.ParamType[str]):
-    """``registry.example:5000``, as images name it."""
+    """A registry as image names give it: ``registry.example:5000``."""
 
     name = "registry"
 
     def convert(
         self, value: object, param: click.Parameter | None, ctx: click.Context | None
     ) -> str:
-        """Return the name without what browsers add; fail as wrong usage."""
+        """Return the host without a scheme, or fail with a usage error."""
         text = str(value).removeprefix("https://").removeprefix("http://").rstrip("/")
         if not HOST.fullmatch(text):
-            problem = f"{value!r} is no registry; write host or host:port"
-            self.fail(f"{problem}, as in the names of its images", param, ctx)
+            problem = f"{value!r} is not a registry; use host or host:port"
+            self.fail(f"{problem}, as in image names", param, ctx)
         return DOCKER_HUB if text.lower() in HUB_NAMES else text.lower()
 
 
 class RegistryPlace(Registry):
-    """``cache.example:5000``, or a folder there: ``cache.example/docker-hub``."""
+    """A registry with an optional path: ``cache.example/docker-hub``."""
 
-    name = "place"
+    name = "path"
 
     def convert(
         self, value: object, param: click.Parameter | None, ctx: click.Context | None
@@ -65,18 +65,18 @@ class RegistryPlace(Registry):
         text = str(value).removeprefix("https://").removeprefix("http://").rstrip("/")
         host, slash, folder = text.partition("/")
         if slash and not FOLDER.fullmatch(folder):
-            self.fail(f"{value!r} has no folder of images behind its host", param, ctx)
+            self.fail(f"{value!r} has an invalid path after its host", param, ctx)
         return super().convert(host, param, ctx) + slash + folder
 
 
 @click.group()
 def registry() -> None:
-    """Log all devices in where their images are."""
+    """Manage registry logins and mirrors."""
 
 
 @registry.command()
 @click.argument("host", type=RegistryPlace())
-@click.option("--username", metavar="NAME", help="Who you are there.")
+@click.option("--username", metavar="NAME", help="Registry user name.")
 @click.option(
     "--password-stdin", is_flag=True, help="Read the password or token from stdin."
 )
@@ -84,13 +84,13 @@ def registry() -> None:
     "--ca",
     "ca_file",
     type=click.Path(path_type=Path),
-    help="Certificate of the registry's own authority.",
+    help="CA certificate for a registry with a private CA.",
 )
-@click.option("--plain-http", is_flag=True, help="It has no TLS.")
+@click.option("--plain-http", is_flag=True, help="Connect without TLS.")
 @yes_option
 @shared
-def login(  # noqa: PLR0913 - one parameter for each thing a registry wants
-    chosen: Chosen,
+def login(  # noqa: PLR0913 - one parameter for each option
+    opts: Chosen,
     *,
     host: str,
     username: str | None,
@@ -99,71 +99,72 @@ def login(  # noqa: PLR0913 - one parameter for each thing a registry wants
     plain_http: bool,
     yes: bool,
 ) -> None:
-    """Seal the login for HOST for every device that may fetch images there.
+    """Log the fleet's devices in to registry HOST.
 
-    Again renews it for the whole fleet. Hub and broker cannot read it. With --ca or
-    --plain-http and no name, it says how to reach a registry that is open to anyone.
+    The login is encrypted for the devices that pull from it. Run this again to update
+    it for the whole fleet. The hub and the broker cannot read it. With --ca or
+    --plain-http and no user name, it configures access to a public registry.
 
-    HOST may have a folder, ghcr.io/team-a: then the login is for the images in it, and
-    counts more than the one for all of the registry.
+    HOST may include a path, such as ghcr.io/team-a. The login then applies to the
+    images below it, and overrides the login for the whole registry.
     """
-    is_open = (ca_file is not None or plain_http) and not username
+    is_anonymous = (ca_file is not None or plain_http) and not username
     if password_stdin and not username:
         raise click.UsageError("--password-stdin needs --username")
-    said: dict[str, str | bool] = {}
+    changes: dict[str, str | bool] = {}
     if ca_file is not None:
-        said["ca"] = _certificate(ca_file)
+        changes["ca"] = _certificate(ca_file)
     if plain_http:
-        said["is_plain"] = True
-    if not is_open:
-        said["username"] = username or _typed_name(host)
-        said["password"] = _password(from_stdin=password_stdin)
-    with open_fleet(chosen.context) as opened:
-        maker = prepared(opened, prefix=f"{OWNER}/", yes=yes)
-        access = msgspec.structs.replace(_before(opened, host), **said)
+        changes["is_plain"] = True
+    if not is_anonymous:
+        changes["username"] = username or _prompt_username(host)
+        changes["password"] = _password(from_stdin=password_stdin)
+    with open_fleet(opts.context) as fleet:
+        maker = prepared(fleet, prefix=f"{OWNER}/", yes=yes)
+        access = msgspec.structs.replace(_current_access(fleet, host), **changes)
         _check(host, access, "add {}")
-        count = _spread(opened, maker, access)
-        holders = registry_logins.holders(opened, host)
+        count = _distribute(fleet, maker, access)
+        holders = registry_logins.holders(fleet, host)
     if count and not holders:
-        terminal.tell(f"no deployment uses {host} yet: its deploy hands the login out")
+        terminal.tell(f"no deployment uses {host} yet; devices get the login on deploy")
 
 
 @registry.command()
 @click.argument("host", type=Registry())
 @click.argument("place", metavar="[MIRROR]", type=RegistryPlace(), required=False)
-@click.option("--remove", "is_removal", is_flag=True, help="Ask HOST itself again.")
+@click.option("--remove", "is_removal", is_flag=True, help="Remove the mirror.")
 @yes_option
 @shared
 def mirror(
-    chosen: Chosen, *, host: str, place: str | None, is_removal: bool, yes: bool
+    opts: Chosen, *, host: str, place: str | None, is_removal: bool, yes: bool
 ) -> None:
-    """Ask MIRROR before HOST, here and on every device that fetches images there.
+    """Try MIRROR before HOST, on this machine and on all devices.
 
-    MIRROR has the same images: a cache on your network, such as cache.example:5000, or
-    a folder of one. It is entered with its own `registry login`. What it lacks, or
-    while it is away, comes from HOST. Manifests stay as they are.
+    MIRROR serves the same images: a cache on your network, such as cache.example:5000,
+    or a path in one. It needs its own `registry login`. If it is down or lacks an
+    image, HOST is used. Manifests do not change.
     """
     if is_removal == bool(place):
         raise click.UsageError("name the mirror, or --remove")
-    with open_fleet(chosen.context) as opened:
-        maker = prepared(opened, prefix=f"{OWNER}/", yes=yes)
-        before = registry_logins.known(opened).get(host, Access(registry=host))
+    with open_fleet(opts.context) as fleet:
+        maker = prepared(fleet, prefix=f"{OWNER}/", yes=yes)
+        before = registry_logins.known(fleet).get(host, Access(registry=host))
         access = msgspec.structs.replace(before, mirror=None)
         if place:
-            access = mirrors.behind(access, place, _mirror_login(opened, place))
-        _spread(opened, maker, access)
-        _remember(opened, access)
-    terminal.tell(f"{host}: {f'{place} is asked first' if place else 'no mirror'}")
+            access = mirrors.behind(access, place, _mirror_login(fleet, place))
+        _distribute(fleet, maker, access)
+        _save_mirror(fleet, access)
+    terminal.tell(f"{host}: {f'{place} is tried first' if place else 'no mirror'}")
 
 
 @registry.command("list")
 @shared
-def list_registries(chosen: Chosen) -> None:
-    """List the logins of the fleet, and which devices hold them."""
-    with open_fleet(chosen.context) as opened:
-        opened.sync_trust()
-        opened.fetch("voucher/", "revocation", "member/", PREFIX)
-        opened.warn()
+def list_registries(opts: Chosen) -> None:
+    """List the fleet's registry logins and the devices that have them."""
+    with open_fleet(opts.context) as fleet:
+        fleet.sync_trust()
+        fleet.fetch("voucher/", "revocation", "member/", PREFIX)
+        fleet.warn()
         rows = [
             {
                 "registry": name,
@@ -171,11 +172,11 @@ def list_registries(chosen: Chosen) -> None:
                 "own_ca": bool(access.ca),
                 "plain_http": access.is_plain,
                 "mirror": access.mirror.registry if access.mirror else "",
-                "nodes": list(registry_logins.holders(opened, name)),
+                "nodes": list(registry_logins.holders(fleet, name)),
             }
-            for name, access in registry_logins.known(opened).items()
+            for name, access in registry_logins.known(fleet).items()
         ]
-    if chosen.is_json:
+    if opts.is_json:
         terminal.show(tables.to_json(rows))
         return
     lines = (
@@ -197,48 +198,51 @@ def list_registries(chosen: Chosen) -> None:
 @click.argument("host", type=RegistryPlace())
 @yes_option
 @shared
-def logout(chosen: Chosen, *, host: str, yes: bool) -> None:
-    """Take the login for HOST from every device; what runs goes on."""
-    with open_fleet(chosen.context) as opened:
-        maker = prepared(opened, prefix=f"{OWNER}/", yes=yes)
-        before = registry_logins.known(opened).get(host, Access(registry=host))
+def logout(opts: Chosen, *, host: str, yes: bool) -> None:
+    """Remove the login for HOST from all devices.
+
+    Containers keep running.
+    """
+    with open_fleet(opts.context) as fleet:
+        maker = prepared(fleet, prefix=f"{OWNER}/", yes=yes)
+        before = registry_logins.known(fleet).get(host, Access(registry=host))
         access = Access(registry=host, mirror=before.mirror)
         if access == before:
             problem = f"cannot log out of {host}: this fleet has no login there"
             raise not_found(f"{problem}; see `edgectl registry list`")
-        _spread(opened, maker, access)
+        _distribute(fleet, maker, access)
     terminal.tell(f"logged out of {host}")
 
 
-def _spread(opened: Fleet, maker: Maker, access: Access) -> int:
-    """Seal an access for its devices, and anew where it belongs to a mirror.
+def _distribute(fleet: Fleet, maker: Maker, access: Access) -> int:
+    """Seal a login for its devices, and reseal the registries that it mirrors.
 
-    Returns how many documents there were.
+    Returns the number of documents submitted.
     """
-    known = registry_logins.known(opened).values()
-    behind = [new for old in known if (new := mirrors.renewed(old, access)) != old]
-    for each in behind:
-        _remember(opened, each)
-    deployments = opened.own_deployments()
+    known = registry_logins.known(fleet).values()
+    mirrored = [new for old in known if (new := mirrors.renewed(old, access)) != old]
+    for entry in mirrored:
+        _save_mirror(fleet, entry)
+    deployments = fleet.own_deployments()
     return sum(
-        hand_in(opened, registry_logins.renew(maker, each, deployments))
-        for each in (access, *behind)
+        hand_in(fleet, registry_logins.renew(maker, entry, deployments))
+        for entry in (access, *mirrored)
     )
 
 
-def _mirror_login(opened: Fleet, place: str) -> Access:
-    """Return how a mirror is entered; raise where it does not let anybody in so."""
+def _mirror_login(fleet: Fleet, place: str) -> Access:
+    """Return the login for a mirror; raise if the mirror rejects it."""
     host = place.partition("/")[0]
-    is_plain = host in opened.context.insecure_registries
-    usual = Access(registry=host, is_plain=is_plain)
-    login = registry_logins.known(opened).get(host, usual)
+    is_plain = host in fleet.context.insecure_registries
+    anonymous = Access(registry=host, is_plain=is_plain)
+    login = registry_logins.known(fleet).get(host, anonymous)
     _check(host, login, f"run `edgectl registry login {host} {{}}` first")
     return login
 
 
-def _remember(opened: Fleet, access: Access) -> None:
-    """Have edgectl ask the mirror as well; the password stays where it is sealed."""
-    context = contexts.get(opened.name)[1]
+def _save_mirror(fleet: Fleet, access: Access) -> None:
+    """Save a mirror in the context for edgectl's own use, without its password."""
+    context = contexts.get(fleet.name)[1]
     known = {k: v for k, v in context.mirrors.items() if k != access.registry}
     if access.mirror is not None:
         known[access.registry] = Access(
@@ -246,42 +250,42 @@ def _remember(opened: Fleet, access: Access) -> None:
             ca=access.mirror.ca,
             is_plain=access.mirror.is_plain,
         )
-    contexts.change(opened.name, msgspec.structs.replace(context, mirrors=known))
+    contexts.change(fleet.name, msgspec.structs.replace(context, mirrors=known))
 
 
-def _before(opened: Fleet, host: str) -> Access:
-    """Return what is known of a place; a folder is reached as its registry is."""
-    known = registry_logins.known(opened)
-    found = next((known[each] for each in places(host) if each in known), Access())
-    if found.registry == host:
-        return found
-    return Access(registry=host, ca=found.ca, is_plain=found.is_plain)
+def _current_access(fleet: Fleet, host: str) -> Access:
+    """Return the stored access for a host; a path inherits its registry's TLS setup."""
+    known = registry_logins.known(fleet)
+    inherited = next((known[each] for each in places(host) if each in known), Access())
+    if inherited.registry == host:
+        return inherited
+    return Access(registry=host, ca=inherited.ca, is_plain=inherited.is_plain)
 
 
 def _check(host: str, access: Access, option: str) -> None:
-    """Raise where the registry refuses the login; devices alone may reach it.
+    """Raise if the registry rejects the login; only warn if it is unreachable here.
 
-    ``option`` says how an option is given that mends it.
+    ``option`` is the template of a hint that names the option that fixes the error.
     """
     try:
         with Client(accesses.registry(host), access) as client:
             client.check()
     except Unreachable as error:
         if isinstance(error, NoTls):
-            advice = f"if it may do without, {option.format('--plain-http')}"
+            advice = f"if plain HTTP is acceptable, {option.format('--plain-http')}"
             raise ConfigError(f"{error}; {advice}") from error
-        terminal.tell(f"the login was not tried: {error}")
+        terminal.tell(f"warning: the login was not tested: {error}")
     except TrustError as error:
         if access.ca:
             raise
-        advice = f"if it has an authority of its own, {option.format('--ca FILE')}"
+        advice = f"if it uses a private CA, {option.format('--ca FILE')}"
         raise TrustError(error.reason, f"{error}; {advice}") from error
 
 
 def _certificate(path: Path) -> str:
     content = files.read(path, at_most=CA_MAX)
     if content is None:
-        raise StoreError(f"cannot read the authority's certificate: there is no {path}")
+        raise StoreError(f"cannot read the CA certificate: there is no {path}")
     if content.startswith(DER):
         text = ssl.DER_cert_to_PEM_cert(content)
     else:
@@ -294,13 +298,13 @@ def _certificate(path: Path) -> str:
     return text
 
 
-def _typed_name(host: str) -> str:
-    _demand_terminal("--username NAME --password-stdin")
+def _prompt_username(host: str) -> str:
+    _require_terminal("--username NAME --password-stdin")
     return str(click.prompt(f"Username at {host}", err=True))
 
 
 def _password(*, from_stdin: bool) -> str:
-    """Return a password that no other user of this machine can see."""
+    """Read a password from stdin or a prompt, where other users cannot see it."""
     if from_stdin:
         try:
             text = decoded(sys.stdin.buffer.read(PASSWORD_MAX + 1))
@@ -308,15 +312,15 @@ def _password(*, from_stdin: bool) -> str:
             raise ConfigError(f"cannot read the password: {error}") from error
         typed = text.rstrip("\r\n")
     else:
-        _demand_terminal("--password-stdin")
+        _require_terminal("--password-stdin")
         typed = getpass.getpass("Password: ")
     if not typed or len(typed) > PASSWORD_MAX:
         problem = f"cannot log in with a password of {len(typed)} characters"
-        raise ConfigError(f"{problem}: write 1 to {PASSWORD_MAX}")
+        raise ConfigError(f"{problem}: it must have 1 to {PASSWORD_MAX}")
     return typed
 
 
-def _demand_terminal(option: str) -> None:
+def _require_terminal(option: str) -> None:
     if not sys.stdin.isatty():
         problem = "cannot ask for the login: there is no terminal"
         raise ConfigError(f"{problem}; use {option}")

@@ -1,4 +1,4 @@
-"""`edgectl restart`: containers are stopped and started again, one after the other."""
+"""`edgectl restart`: restarts containers one at a time."""
 
 import click
 
@@ -12,15 +12,15 @@ from edge.remote.bodies import Restart
 @click.command()
 @click.argument("workload", shell_complete=DEPLOYMENTS)
 @shared
-def restart(chosen: Chosen, workload: str) -> None:
-    """Restart the containers of WORKLOAD, each once the one before runs again.
+def restart(opts: Chosen, workload: str) -> None:
+    """Restart the containers of WORKLOAD, one at a time.
 
     WORKLOAD is a deployment, a workload or a replica: web, web/nginx, web/nginx.2.
     """
-    with open_fleet(chosen.context) as opened:
-        for row in targets.matching(calling.replicas(opened, workload), workload):
+    with open_fleet(opts.context) as fleet:
+        for row in targets.matching(calling.replicas(fleet, workload), workload):
             body = Restart(slot=row.slot)
-            with calling.call(opened, row.node, "restart", body) as stream:
+            with calling.call(fleet, row.node, "restart", body) as stream:
                 while stream.take() is not None:
                     pass
             terminal.tell(f"restarted {row.slot} on {row.node}")

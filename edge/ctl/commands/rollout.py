@@ -1,4 +1,4 @@
-"""`edgectl rollout`: look at a change under way, hold it, push it on, take it back."""
+"""`edgectl rollout`: watches, pauses, promotes and rolls back rollouts."""
 
 import sys
 import time
@@ -21,23 +21,23 @@ from edge.documents import Control, Deployment
 from edge.placement import locality
 
 NAME = click.argument("name", shell_complete=DEPLOYMENTS)
-YES = click.option("--yes", is_flag=True, help="Do not ask.")
+YES = click.option("--yes", is_flag=True, help="Skip confirmation.")
 
 
 @click.group()
 def rollout() -> None:
-    """Watch, hold, take back a rollout."""
+    """Watch, pause or roll back a rollout."""
 
 
 @rollout.command()
 @NAME
 @shared
-def status(chosen: Chosen, name: str) -> None:
-    """Show where the rollout of NAME stands."""
-    with open_fleet(chosen.context) as opened:
-        stage = _stage(opened, name)
-    if chosen.is_json:
-        terminal.show(chosen.data(stage))
+def status(opts: Chosen, name: str) -> None:
+    """Show the status of the rollout of NAME."""
+    with open_fleet(opts.context) as fleet:
+        stage = _stage(fleet, name)
+    if opts.is_json:
+        terminal.show(opts.data(stage))
         return
     lines = (*rollout_text.picture(stage, time.time()), *rollout_text.trouble(stage))
     terminal.show("\n".join(lines))
@@ -45,27 +45,27 @@ def status(chosen: Chosen, name: str) -> None:
 
 @rollout.command("watch")
 @NAME
-@click.option("--timeout", type=DURATION, help="How long; for ever by default.")
+@click.option("--timeout", type=DURATION, help="How long to wait (default: forever).")
 @shared
-def watch_it(chosen: Chosen, name: str, timeout: float | None) -> None:
-    """Watch the rollout of NAME until it is over; Ctrl-C only stops watching.
+def watch_it(opts: Chosen, name: str, timeout: float | None) -> None:
+    """Watch the rollout of NAME until it ends.
 
-    Ends with 0 when it is done or waits for its promote, 6 when it was taken back or
-    stands still, 7 when the time is up, 8 when a newer version was signed. With -o
-    json, a line each change.
+    Ctrl-C only stops watching. Exits with 0 when it is done or awaits promotion, 6 when
+    it was rolled back or is stalled, 7 on a timeout, and 8 when a newer revision was
+    signed. With -o json, prints one line for each change.
     """
-    with open_fleet(chosen.context) as opened:
-        newest = _newest(opened, name)
-        ask: watch.Ask[Stage] = partial(opened.hub.stage, name)
+    with open_fleet(opts.context) as fleet:
+        newest = _newest(fleet, name)
+        ask: watch.Ask[Stage] = partial(fleet.hub.stage, name)
         if not watch.is_staged(newest):
-            ask = watch.everywhere(opened.hub, name, newest.workloads)
+            ask = watch.everywhere(fleet.hub, name, newest.workloads)
         last = watch.until_over(
             ask,
             name,
             newest.version,
             live.view(),
             timeout=timeout,
-            tell=_telling(chosen),
+            tell=_change_printer(opts),
         )
     terminal.tell(outcome.ending(last))
 
@@ -74,91 +74,92 @@ def watch_it(chosen: Chosen, name: str, timeout: float | None) -> None:
 @NAME
 @YES
 @shared
-def pause(chosen: Chosen, name: str, *, yes: bool) -> None:
-    """Let no further device change to the new version of NAME."""
-    _say(chosen, name, "pause", is_yes=yes)
+def pause(opts: Chosen, name: str, *, yes: bool) -> None:
+    """Pause the rollout of NAME; no more devices are updated."""
+    _sign_action(opts, name, "pause", is_yes=yes)
 
 
 @rollout.command()
 @NAME
 @YES
 @shared
-def resume(chosen: Chosen, name: str, *, yes: bool) -> None:
-    """Let the paused rollout of NAME go on, without what failed.
+def resume(opts: Chosen, name: str, *, yes: bool) -> None:
+    """Resume the paused rollout of NAME, skipping what failed.
 
-    Where too few devices are left to prove the new version, the next wave begins
-    without proof, as by a promote, and a failure there counts like the first one.
+    If too few devices remain to verify the new revision, the next wave starts
+    unverified, as with promote, and a failure there counts as a first failure.
     """
-    _say(chosen, name, "resume", is_yes=yes)
+    _sign_action(opts, name, "resume", is_yes=yes)
 
 
 @rollout.command()
 @NAME
 @YES
 @shared
-def promote(chosen: Chosen, name: str, *, yes: bool) -> None:
-    """Begin with the next wave of NAME, or switch to its new set.
+def promote(opts: Chosen, name: str, *, yes: bool) -> None:
+    """Start the next wave of NAME, or switch a blue-green rollout.
 
-    A wave begins without waiting for proof of the one before. A blue-green rollout
-    has one switch, when its new set is up: then the old one leaves after a while.
+    The wave starts without waiting for the previous one to pass its health checks. A
+    blue-green rollout switches once, when its new replicas are up; the old ones stop
+    after a while.
     """
-    _say(chosen, name, "promote", is_yes=yes)
+    _sign_action(opts, name, "promote", is_yes=yes)
 
 
 @rollout.command()
 @NAME
 @YES
 @shared
-def abort(chosen: Chosen, name: str, *, yes: bool) -> None:
-    """Give the new version of NAME up: every device goes back."""
-    _say(chosen, name, "abort", is_yes=yes)
+def abort(opts: Chosen, name: str, *, yes: bool) -> None:
+    """Abort the rollout of NAME and roll every device back."""
+    _sign_action(opts, name, "abort", is_yes=yes)
 
 
 @rollout.command("undo")
 @NAME
-@click.option("--to", type=click.IntRange(1), metavar="N", help="Which version.")
-@click.option("--timeout", type=DURATION, help="How long to watch.")
+@click.option("--to", type=click.IntRange(1), metavar="N", help="Revision to restore.")
+@click.option("--timeout", type=DURATION, help="How long to wait.")
 @YES
 @shared
 def take_back(
-    chosen: Chosen, name: str, *, to: int | None, timeout: float | None, yes: bool
+    opts: Chosen, name: str, *, to: int | None, timeout: float | None, yes: bool
 ) -> None:
-    """Run what an earlier version of NAME said, as the next version.
+    """Roll NAME back by deploying an earlier revision as a new one.
 
-    Ends as `edgectl deploy` does. Without --to it is the version before.
+    The default is the previous revision. Exit codes are those of `edgectl deploy`.
     """
-    with open_fleet(chosen.context) as opened:
-        draft = _drafted(opened, name, to, is_yes=yes)
+    with open_fleet(opts.context) as fleet:
+        draft = _draft_rollback(fleet, name, to, is_yes=yes)
         delivery.refuse_hopeless(draft, allow_unplaced=False)
         delivery.confirm(draft, is_yes=yes, is_shown=True)
-        delivery.hand_in(opened, draft)
-        made = draft.deployment
-        watch.until_there(opened, made, timeout, allow_unplaced=False)
-    if chosen.is_json:
-        terminal.show(chosen.data({"name": name, "version": made.version}))
+        delivery.hand_in(fleet, draft)
+        deployed = draft.deployment
+        watch.until_there(fleet, deployed, timeout, allow_unplaced=False)
+    if opts.is_json:
+        terminal.show(opts.data({"name": name, "version": deployed.version}))
 
 
 @rollout.command()
 @NAME
 @shared
-def history(chosen: Chosen, name: str) -> None:
-    """List the versions of NAME that the hub keeps, newest first."""
-    with open_fleet(chosen.context) as opened:
-        rows = opened.hub.revisions(name)
-    if chosen.is_json:
-        terminal.show(chosen.data(rows))
+def history(opts: Chosen, name: str) -> None:
+    """List the revisions of NAME that the hub keeps, newest first."""
+    with open_fleet(opts.context) as fleet:
+        rows = fleet.hub.revisions(name)
+    if opts.is_json:
+        terminal.show(opts.data(rows))
     else:
         terminal.show(rollout_text.history(rows))
 
 
-def _say(chosen: Chosen, name: str, action: Action, *, is_yes: bool) -> None:
-    """Sign a word on the rollout of the newest version, if it changes anything."""
-    with open_fleet(chosen.context) as opened:
-        newest = _newest(opened, name)
-        opened.fetch(f"control/{name}")
-        opened.warn()
-        stage = _stage(opened, name)
-        is_kept = control.is_kept(stage, newest, opened.now())
+def _sign_action(opts: Chosen, name: str, action: Action, *, is_yes: bool) -> None:
+    """Sign a control action for the newest rollout, unless it would change nothing."""
+    with open_fleet(opts.context) as fleet:
+        newest = _newest(fleet, name)
+        fleet.fetch(f"control/{name}")
+        fleet.warn()
+        stage = _stage(fleet, name)
+        is_kept = control.is_kept(stage, newest, fleet.now())
         is_unproved = control.is_unproved(stage, newest)
         refused = control.refusal(
             stage, action, newest.version, is_kept=is_kept, is_unproved=is_unproved
@@ -168,21 +169,21 @@ def _say(chosen: Chosen, name: str, action: Action, *, is_yes: bool) -> None:
         terminal.tell(control.intent(stage, action, is_unproved=is_unproved))
         if not is_yes and sys.stdin.isatty():
             click.confirm(f"Sign this {action}?", abort=True, err=True)
-        word = _word(opened, stage, action, is_unproved=is_unproved)
-        opened.submit(word)
+        document = _control_document(fleet, stage, action, is_unproved=is_unproved)
+        fleet.submit(document)
     terminal.tell(control.outcome(stage, action, is_unproved=is_unproved))
-    if chosen.is_json:
+    if opts.is_json:
         fields = ("name", "version", "target", "action", "wave")
-        terminal.show(chosen.data(tables.picked(word, fields)))
+        terminal.show(opts.data(tables.picked(document, fields)))
 
 
-def _drafted(opened: Fleet, name: str, to: int | None, *, is_yes: bool) -> Draft:
-    """Return the next version with the content of an old one."""
-    newest = _newest(opened, name)
-    rows = opened.hub.revisions(name)
+def _draft_rollback(fleet: Fleet, name: str, to: int | None, *, is_yes: bool) -> Draft:
+    """Draft the next revision with the content of an earlier one."""
+    newest = _newest(fleet, name)
+    rows = fleet.hub.revisions(name)
     number = undo.target(newest, rows, to)
-    old = old_versions.version(opened, newest, number, rows)
-    terminal.tell(f"{name} {newest.version}: back to what version {number} said")
+    old = old_versions.version(fleet, newest, number, rows)
+    terminal.tell(f"{name}: rolling back from revision {newest.version} to {number}")
     content = Content(
         name=name,
         workloads=tuple(map(locality.without_moves, old.workloads)),
@@ -192,45 +193,47 @@ def _drafted(opened: Fleet, name: str, to: int | None, *, is_yes: bool) -> Draft
         ),
         is_forced=number == newest.version,
     )
-    figures = drafting.learn(opened, name, old.workloads)
-    return drafting.draft(opened, content, figures, is_dry=False, is_yes=is_yes)
+    inputs = drafting.learn(fleet, name, old.workloads)
+    return drafting.draft(fleet, content, inputs, is_dry=False, is_yes=is_yes)
 
 
-def _word(opened: Fleet, stage: Stage, action: Action, *, is_unproved: bool) -> Control:
-    """Return the next word on a rollout."""
-    before = opened.ledger.controls.get(stage.name)
+def _control_document(
+    fleet: Fleet, stage: Stage, action: Action, *, is_unproved: bool
+) -> Control:
+    """Return the next control document for a rollout."""
+    before = fleet.ledger.controls.get(stage.name)
     return Control(
-        fleet=opened.context.fleet,
+        fleet=fleet.context.fleet,
         name=stage.name,
-        version=opened.memory.next_version(f"control/{stage.name}"),
+        version=fleet.memory.next_version(f"control/{stage.name}"),
         target=stage.version,
         action=action,
-        issued_at=opened.now(),
+        issued_at=fleet.now(),
         wave=control.wave(stage, action, before, is_unproved=is_unproved),
-        scope=opened.scope_of(stage.name),
+        scope=fleet.scope_of(stage.name),
     )
 
 
-def _newest(opened: Fleet, name: str) -> Deployment:
-    """Return the newest version of a deployment, as this machine judged it."""
-    opened.sync_trust()
-    opened.fetch(f"deployment/{name}")
-    opened.warn()
-    found = opened.ledger.deployments.get(name)
-    if found is None:
+def _newest(fleet: Fleet, name: str) -> Deployment:
+    """Return the newest verified revision of a deployment."""
+    fleet.sync_trust()
+    fleet.fetch(f"deployment/{name}")
+    fleet.warn()
+    deployment = fleet.ledger.deployments.get(name)
+    if deployment is None:
         problem = f"cannot find deployment {name!r}"
         raise not_found(f"{problem}; see `edgectl get deployments`")
-    return found
+    return deployment
 
 
-def _stage(opened: Fleet, name: str) -> Stage:
-    stage, _ = opened.hub.stage(name)
-    assert stage is not None  # noqa: S101 - only a question with an ETag has no answer
+def _stage(fleet: Fleet, name: str) -> Stage:
+    stage, _ = fleet.hub.stage(name)
+    assert stage is not None  # noqa: S101 - None needs an ETag in the request
     return stage
 
 
-def _telling(chosen: Chosen) -> Callable[[Stage], None]:
-    """Return what prints each change for programs, and nothing for people."""
-    if not chosen.is_json:
+def _change_printer(opts: Chosen) -> Callable[[Stage], None]:
+    """Return a callback that prints each change as JSON, or nothing for tables."""
+    if not opts.is_json:
         return lambda _: None
-    return lambda stage: terminal.show(chosen.line(stage))
+    return lambda stage: terminal.show(opts.line(stage))

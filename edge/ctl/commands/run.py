@@ -1,4 +1,4 @@
-"""`edgectl run` and `runs`: start a job now, and see what came of all of them."""
+"""`edgectl run` and `runs`: start a job now, and list past runs."""
 
 import re
 import time
@@ -26,74 +26,74 @@ from edge.runs.history import RunRow
 @click.argument("job", shell_complete=DEPLOYMENTS)
 @click.option(
     "--on", "node", default="", metavar="NODE", shell_complete=NODES,
-    help="On this device; without it one of those that have the job.",
+    help="Device to run on (default: any that has the job).",
 )  # fmt: skip
 @click.option(
     "--in", "message", type=click.File("rb"), metavar="FILE",
-    help="With this as the message of a function; - reads stdin.",
+    help="Send this file as the function's message; - reads stdin.",
 )  # fmt: skip
 @click.option(
     "--again", is_flag=True,
-    help="JOB is a run of a function that failed: try it with its message once more.",
+    help="Retry a function's failed run, given as JOB, with the same message.",
 )  # fmt: skip
 @shared
 def run(
-    chosen: Chosen, job: str, node: str, message: BinaryIO | None, *, again: bool
+    opts: Chosen, job: str, node: str, message: BinaryIO | None, *, again: bool
 ) -> None:
-    """Run JOB now, show what it writes, and end with 0 or 6 as it ended.
+    """Run JOB now and print its output; exit with 6 if it fails.
 
     JOB is a deployment, a workload or a replica with `run` in its manifest: night,
     night/backup. Ctrl-C leaves it running.
     """
     if again and message is not None:
-        raise click.UsageError("--again brings its own message: leave --in out")
+        raise click.UsageError("--again reuses the original message: omit --in")
     payload = _read(message) if message is not None else None
-    former, job = (job, re.split("[@]", job)[0]) if again else ("", job)
-    with open_fleet(chosen.context) as opened:
-        opened.ask_ahead(*paths.reaching(job), calls=1)
-        if former:
-            node = _where(opened, former, node)
-        found = calling.replicas(opened, job)
-        here = [each for each in found if node in {"", each.node}]
-        if found and not here:
+    failed_run, job = (job, re.split("[@]", job)[0]) if again else ("", job)
+    with open_fleet(opts.context) as fleet:
+        fleet.ask_ahead(*paths.reaching(job), calls=1)
+        if failed_run:
+            node = _node_of_run(fleet, failed_run, node)
+        candidates = calling.replicas(fleet, job)
+        on_node = [each for each in candidates if node in {"", each.node}]
+        if candidates and not on_node:
             raise not_found(f"cannot find {job} on {node}; see `edgectl ps`")
-        row = targets.one(here, job)
-        body = RunJob(slot=row.slot, has_message=payload is not None, again=former)
-        with calling.call(opened, row.node, "run", body) as stream:
+        row = targets.one(on_node, job)
+        body = RunJob(slot=row.slot, has_message=payload is not None, again=failed_run)
+        with calling.call(fleet, row.node, "run", body) as stream:
             if payload is not None:
                 stream.send(payload)
                 stream.finish()
             code = console.show(stream, is_raw=False)
     if code:
-        problem = f"{row.slot} on {row.node} ended with {code}"
+        problem = f"{row.slot} on {row.node} exited with {code}"
         raise Ended(Exit.ROLLOUT_FAILED, f"{problem}; see `edgectl runs {job}`")
 
 
 @click.command()
 @click.argument("name", default="", shell_complete=DEPLOYMENTS)
-@click.option("--failed", "is_failed", is_flag=True, help="Only those that failed.")
+@click.option("--failed", "is_failed", is_flag=True, help="Show only failed runs.")
 @shared
-def runs(chosen: Chosen, name: str, *, is_failed: bool) -> None:
-    """Show the runs of jobs, the newest last.
+def runs(opts: Chosen, name: str, *, is_failed: bool) -> None:
+    """List job runs and their results, newest last.
 
     NAME is a deployment or one of its jobs: night, night/backup.
     """
-    with open_fleet(chosen.context) as opened:
-        found = [
+    with open_fleet(opts.context) as fleet:
+        rows = [
             row
-            for row in history.rows(_events(opened, name))
-            if (row.has_failed or not is_failed) and _is_of(row, name)
+            for row in history.rows(_events(fleet, name))
+            if (row.has_failed or not is_failed) and _matches(row, name)
         ]
-    if chosen.is_json:
-        terminal.show(chosen.data([structs.asdict(row) for row in found]))
+    if opts.is_json:
+        terminal.show(opts.data([structs.asdict(row) for row in rows]))
         return
-    if not found:
-        terminal.tell("no run is known; `edgectl ps` says when jobs are due")
-    terminal.show(table(found, time.time()))
+    if not rows:
+        terminal.tell("no runs found; `edgectl ps` shows when jobs are due")
+    terminal.show(table(rows, time.time()))
 
 
 def table(rows: Iterable[RunRow], now: float) -> str:
-    """Return runs for people."""
+    """Format the table of `edgectl runs`."""
     lines = (
         (
             row.run,
@@ -107,7 +107,7 @@ def table(rows: Iterable[RunRow], now: float) -> str:
         )
         for row in rows
     )
-    titles = ("RUN", "NODE", "OUTCOME", "ATTEMPTS", "CODE", "TOOK", "ENDED", "")
+    titles = ("RUN", "NODE", "OUTCOME", "ATTEMPTS", "CODE", "DURATION", "ENDED", "")
     return tables.table(titles, lines)
 
 
@@ -119,24 +119,24 @@ def _read(message: BinaryIO) -> bytes:
     return content
 
 
-def _where(opened: Fleet, run: str, node: str) -> str:
-    """Return the device on which a run failed: its message is kept there."""
-    rows = history.rows(_events(opened, run.partition("@")[0]))
-    found = [each.node for each in rows if each.run == run and node in {"", each.node}]
-    if not found:
+def _node_of_run(fleet: Fleet, run: str, node: str) -> str:
+    """Return the device on which a run failed, which keeps its message."""
+    rows = history.rows(_events(fleet, run.partition("@")[0]))
+    nodes = [each.node for each in rows if each.run == run and node in {"", each.node}]
+    if not nodes:
         raise not_found(f"cannot find the run {run}; see `edgectl runs --failed`")
-    return found[-1]
+    return nodes[-1]
 
 
-def _events(opened: Fleet, name: str) -> Iterable[Event]:
-    about = {"kind": history.KIND, "deployment": name.partition("/")[0]}
-    about = {key: value for key, value in about.items() if value}
+def _events(fleet: Fleet, name: str) -> Iterable[Event]:
+    filters = {"kind": history.KIND, "deployment": name.partition("/")[0]}
+    filters = {key: value for key, value in filters.items() if value}
     after = "0"
-    while found := opened.hub.events(after, about=about).events:
-        yield from found
-        after = str(found[-1].id)
+    while batch := fleet.hub.events(after, about=filters).events:
+        yield from batch
+        after = str(batch[-1].id)
 
 
-def _is_of(row: RunRow, name: str) -> bool:
+def _matches(row: RunRow, name: str) -> bool:
     job = re.split("[@.~]", row.run)[0]
     return name in {"", job, job.partition("/")[0]}

@@ -1,4 +1,4 @@
-"""`edgectl secret`: values sealed here, for the devices that need them and no other."""
+"""`edgectl secret`: encrypts secrets locally, for only the devices that need them."""
 
 import sys
 from pathlib import Path
@@ -28,13 +28,13 @@ from edge.legible import few
 from edge.registry import access
 
 yes_option = click.option(
-    "--yes", is_flag=True, help="Approve newcomers without asking."
+    "--yes", is_flag=True, help="Approve new devices without asking."
 )
 
 
 @click.group()
 def secret() -> None:
-    """Seal values for the devices that need them."""
+    """Manage encrypted secrets."""
 
 
 @secret.command("set")
@@ -44,87 +44,90 @@ def secret() -> None:
     "source",
     required=True,
     metavar="FILE|-",
-    help="Where the value is; - is stdin. Never an argument: others could read it.",
+    help="File with the value, or - for stdin; never passed as an argument.",
 )
 @yes_option
 @shared
-def set_secret(chosen: Chosen, *, name: str, source: str, yes: bool) -> None:
-    """Set a secret, new or anew; running replicas get the new value in place."""
+def set_secret(opts: Chosen, *, name: str, source: str, yes: bool) -> None:
+    """Create or update a secret.
+
+    Running replicas get the new value in place.
+    """
     owner, short = sealed.check_name(name)
     content = sealed.check_value(_content(source))
-    with open_fleet(chosen.context) as opened:
-        maker = prepared(opened, prefix=f"{name}/", yes=yes)
-        deployment = opened.ledger.deployments.get(owner)
+    with open_fleet(opts.context) as fleet:
+        maker = prepared(fleet, prefix=f"{name}/", yes=yes)
+        deployment = fleet.ledger.deployments.get(owner)
         devices: tuple[Device, ...] = ()
         if deployment is not None:
             maker.holders.meet(deployment, (short,))
             devices = maker.holders.of(deployment, short)
-        scope = deployment.scope if deployment else opened.me.scope.name
+        scope = deployment.scope if deployment else fleet.me.scope.name
         streams = (f"secret/{name}/{one}" for one in maker.keys(devices, scope))
-        version = max(opened.memory.next_version(stream) for stream in streams)
+        version = max(fleet.memory.next_version(stream) for stream in streams)
         value = Value(
-            fleet=opened.context.fleet,
+            fleet=fleet.context.fleet,
             name=name,
             version=version,
             content=content,
             scope=scope,
         )
-        made = maker.fresh(value, deployment, short)
-        hand_in(opened, made)
+        result = maker.fresh(value, deployment, short)
+        hand_in(fleet, result)
         uses = recipients.wanted(deployment) if deployment else ()
     if deployment is None:
-        terminal.tell(f"no deployment {owner!r} yet: its deploy hands it out")
+        terminal.tell(f"no deployment {owner!r} yet; devices get the secret on deploy")
     elif short not in uses:
         terminal.tell(f"deployment {owner!r} does not use {short!r} yet")
     if content.endswith(b"\n"):
-        terminal.tell("the value ends with a newline, which is part of it")
-    _demand_all(made)
+        terminal.tell("warning: the value ends with a newline, which is part of it")
+    _require_delivered(result)
 
 
 @secret.command()
 @click.argument("deployment", default="", shell_complete=DEPLOYMENTS)
 @yes_option
 @shared
-def sync(chosen: Chosen, deployment: str, *, yes: bool) -> None:
-    """Seal what newcomers lack, and approve the devices that you know.
+def sync(opts: Chosen, deployment: str, *, yes: bool) -> None:
+    """Approve new devices and send them their missing secrets.
 
-    Without DEPLOYMENT for all that you may deploy. Ends with 1 when a device that needs
-    a secret did not get it.
+    Without DEPLOYMENT, sync all that you may deploy. Exits with 1 if a device that
+    needs a secret did not get it.
     """
-    with open_fleet(chosen.context) as opened:
+    with open_fleet(opts.context) as fleet:
         prefix = f"{deployment}/" if deployment else ""
-        maker = prepared(opened, prefix=prefix, yes=yes)
-        found = opened.ledger.deployments
-        if deployment and deployment not in found:
+        maker = prepared(fleet, prefix=prefix, yes=yes)
+        deployments = fleet.ledger.deployments
+        if deployment and deployment not in deployments:
             problem = f"cannot sync {deployment!r}: there is no such deployment"
             raise not_found(f"{problem}; see `edgectl get deployments`")
-        chosen_ones = (found[deployment],) if deployment else opened.own_deployments()
+        selected = (deployments[deployment],) if deployment else fleet.own_deployments()
         parts = [] if deployment else [maker.approve_all()]
-        parts += [maker.handout(each) for each in chosen_ones]
-        places = pullers.places(chosen_ones)
-        if deployment:  # else they are among the secrets that were fetched
-            registry_logins.learn(opened, places)
-        parts += [registry_logins.share(maker, e, chosen_ones) for e in places]
-        count = sum(hand_in(opened, part) for part in parts)
+        parts += [maker.handout(each) for each in selected]
+        registries = pullers.places(selected)
+        if deployment:  # otherwise they were fetched with the secrets
+            registry_logins.learn(fleet, registries)
+        parts += [registry_logins.share(maker, e, selected) for e in registries]
+        count = sum(hand_in(fleet, part) for part in parts)
         for name, why in maker.holders.refused().items():
             terminal.tell(f"no secrets for {name}: {why}")
-    _demand_all(*parts)
+    _require_delivered(*parts)
     if not count:
-        terminal.tell("every device holds what it needs")
+        terminal.tell("every device has the secrets that it needs")
 
 
 @secret.command("list")
 @shared
-def list_secrets(chosen: Chosen) -> None:
-    """List secrets and which devices hold them; values are never shown."""
-    with open_fleet(chosen.context) as opened:
-        opened.sync_trust()
-        handout.learn(opened)
-        opened.fetch("deployment/")
-        opened.warn()
-        rows = _rows(opened)
-    if chosen.is_json:
-        terminal.show(chosen.data(rows))
+def list_secrets(opts: Chosen) -> None:
+    """List secrets and the devices that have them; values are never shown."""
+    with open_fleet(opts.context) as fleet:
+        fleet.sync_trust()
+        handout.learn(fleet)
+        fleet.fetch("deployment/")
+        fleet.warn()
+        rows = _rows(fleet)
+    if opts.is_json:
+        terminal.show(opts.data(rows))
         return
     lines = (
         (
@@ -139,7 +142,7 @@ def list_secrets(chosen: Chosen) -> None:
 
 
 def _content(source: str) -> bytes:
-    """Return the value; reads one byte more than allowed, to notice."""
+    """Read the value, plus one byte to detect that it is too long."""
     if source == "-":
         return sys.stdin.buffer.read(VALUE_MAX + 1)
     content = files.read(Path(source), at_most=VALUE_MAX + 1)
@@ -148,47 +151,47 @@ def _content(source: str) -> bytes:
     return content
 
 
-def prepared(opened: Fleet, *, prefix: str, yes: bool) -> Maker:
-    """Return what seals, with everything the secrets' documents say."""
-    opened.sync_trust()
-    handout.learn(opened, secrets=prefix)
-    opened.fetch("deployment/")
-    opened.warn()
-    rows = Rows(nodes=opened.hub.nodes(), replicas=opened.hub.replicas())
+def prepared(fleet: Fleet, *, prefix: str, yes: bool) -> Maker:
+    """Fetch the documents needed to seal secrets, and return the sealer."""
+    fleet.sync_trust()
+    handout.learn(fleet, secrets=prefix)
+    fleet.fetch("deployment/")
+    fleet.warn()
+    rows = Rows(nodes=fleet.hub.nodes(), replicas=fleet.hub.replicas())
     ask = newcomers.asker(rows.nodes, is_yes=yes)
-    return Maker(holders=holders.sort_devices(opened, rows, ask))
+    return Maker(holders=holders.sort_devices(fleet, rows, ask))
 
 
-def _demand_all(*parts: Handout) -> None:
-    """Raise when a device that needs a secret did not get it: it keeps an old value."""
-    left = {
+def _require_delivered(*parts: Handout) -> None:
+    """Raise if a device that needs a secret did not get it: it keeps an old value."""
+    failures = {
         f"{node} did not get {name}: {why}"
         for part in parts
         for name, nodes in part.without.items()
         for node, why in nodes.items()
     }
-    if left:
-        said = few(sorted(left), joint="; ")
+    if failures:
+        details = few(sorted(failures), joint="; ")
         if any(part.awaits_yes for part in parts):
-            said += f"; {newcomers.ADVICE}"
-        raise Ended(Exit.FAILURE, f"cannot reach all that need it: {said}")
+            details += f"; {newcomers.ADVICE}"
+        raise Ended(Exit.FAILURE, f"cannot deliver to every device: {details}")
 
 
-def hand_in(opened: Fleet, made: Handout) -> int:
-    """Hand in what was sealed and say so; return how many documents there were."""
-    if made.documents:
-        opened.submit(*made.documents)
-    for note in made.notes:
+def hand_in(fleet: Fleet, result: Handout) -> int:
+    """Submit sealed secrets and print the notes; return the number of documents."""
+    if result.documents:
+        fleet.submit(*result.documents)
+    for note in result.notes:
         terminal.tell(note)
-    for name in made.missing:
-        said = f"secret {name} was never set: `edgectl secret set {name} --from-file F`"
-        terminal.tell(said)
-    return len(made.documents)
+    for name in result.missing:
+        hint = f"secret {name} was never set: `edgectl secret set {name} --from-file F`"
+        terminal.tell(hint)
+    return len(result.documents)
 
 
-def _rows(opened: Fleet) -> list[dict[str, object]]:
+def _rows(fleet: Fleet) -> list[dict[str, object]]:
     """Return a row for each secret that is set or that a deployment uses."""
-    ledger = opened.ledger
+    ledger = fleet.ledger
     used = {
         f"{each.name}/{name}"
         for each in ledger.deployments.values()
@@ -198,7 +201,7 @@ def _rows(opened: Fleet) -> list[dict[str, object]]:
         {
             "name": name,
             "version": sealed.newest(ledger.secrets.get(name, {})),
-            "nodes": _holders(opened, name),
+            "nodes": _holders(fleet, name),
             "used": name in used,
         }
         for name in sorted(used | ledger.secrets.keys())
@@ -206,11 +209,11 @@ def _rows(opened: Fleet) -> list[dict[str, object]]:
     ]
 
 
-def _holders(opened: Fleet, name: str) -> list[str]:
-    """Return the nodes that hold the newest version."""
-    heads = opened.ledger.secrets.get(name, {})
+def _holders(fleet: Fleet, name: str) -> list[str]:
+    """Return the devices that have the newest version of a secret."""
+    heads = fleet.ledger.secrets.get(name, {})
     newest = sealed.newest(heads)
-    members = opened.ledger.members
+    members = fleet.ledger.members
     return sorted(
         members[one].member.name
         for one, version in heads.items()

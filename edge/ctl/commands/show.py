@@ -1,4 +1,4 @@
-"""`edgectl get` and `ps`: what there is, in a line each."""
+"""`edgectl get` and `ps`: list devices, deployments and replicas."""
 
 import time
 from collections.abc import Iterable, Mapping, Sequence
@@ -24,62 +24,67 @@ LABELS = click.option(
     "labels",
     type=SELECTOR,
     multiple=True,
-    help="Only devices with it, such as role=sensor; repeatable.",
+    help="Filter devices by label, such as role=sensor; repeatable.",
 )
 Selectors = tuple[Mapping[str, str], ...]
 
 
 @click.group()
 def get() -> None:
-    """List devices and deployments."""
+    """List devices or deployments."""
 
 
 @get.command()
 @LABELS
 @listing.WATCH
 @shared
-def nodes(chosen: Chosen, *, labels: Selectors, is_watched: bool) -> None:
-    """List the devices, by name; says which of them nobody vouches for."""
-    begun = early.begin_nodes(chosen.context)
-    early.begin_nodes.cache_clear()  # a lab asks again and again in one process
-    with open_fleet(chosen.context) as opened:
-        opened.ask_ahead(begun=begun)
-        opened.sync_trust()
+def nodes(opts: Chosen, *, labels: Selectors, is_watched: bool) -> None:
+    """List devices.
 
-        def ask(known: str, wait: float) -> tuple[Sequence[NodeRow] | None, str]:
-            rows, etag = opened.hub.nodes_since(known, wait)
-            if rows is not None and not known:
-                _name_strangers(opened, rows)
-                _name_quiet(opened)
+    Warns about any device that no trusted token admitted.
+    """
+    prefetched = early.begin_nodes(opts.context)
+    early.begin_nodes.cache_clear()  # a lab runs this repeatedly in one process
+    with open_fleet(opts.context) as fleet:
+        fleet.ask_ahead(begun=prefetched)
+        fleet.sync_trust()
+
+        def fetch(last_etag: str, wait: float) -> tuple[Sequence[NodeRow] | None, str]:
+            rows, etag = fleet.hub.nodes_since(last_etag, wait)
+            if rows is not None and not last_etag:
+                _warn_unverified(fleet, rows)
+                _print_maintenance(fleet)
             return (None if rows is None else labelled(rows, labels)), etag
 
-        shown = Listing(
-            ask=ask,
+        view = Listing(
+            ask=fetch,
             data=lambda row: tables.picked(row, tables.NODE_FIELDS),
-            table=lambda rows: tables.nodes(rows, time.time(), is_wide=chosen.is_wide),
+            table=lambda rows: tables.nodes(rows, time.time(), is_wide=opts.is_wide),
             key=("name",),
         )
-        listing.show(chosen, shown, is_watched=is_watched)
+        listing.show(opts, view, is_watched=is_watched)
 
 
 @get.command()
 @listing.WATCH
 @shared
-def deployments(chosen: Chosen, *, is_watched: bool) -> None:
-    """List what operators signed, by name, and how many replicas are healthy."""
-    with open_fleet(chosen.context) as opened:
+def deployments(opts: Chosen, *, is_watched: bool) -> None:
+    """List deployments and their healthy replica counts."""
+    with open_fleet(opts.context) as fleet:
 
-        def ask(known: str, wait: float) -> tuple[Sequence[dict[str, Any]] | None, str]:
-            rows, etag = opened.hub.deployments_since(known, wait)
-            return (None if rows is None else _signed(opened, rows)), etag
+        def fetch(
+            last_etag: str, wait: float
+        ) -> tuple[Sequence[dict[str, Any]] | None, str]:
+            rows, etag = fleet.hub.deployments_since(last_etag, wait)
+            return (None if rows is None else _deployment_rows(fleet, rows)), etag
 
-        shown = Listing(
-            ask=ask,
+        view = Listing(
+            ask=fetch,
             data=lambda row: row,
-            table=lambda rows: _deployments(rows, is_wide=chosen.is_wide),
+            table=lambda rows: _format_deployments(rows, is_wide=opts.is_wide),
             key=("name",),
         )
-        listing.show(chosen, shown, is_watched=is_watched)
+        listing.show(opts, view, is_watched=is_watched)
 
 
 @click.command()
@@ -87,28 +92,28 @@ def deployments(chosen: Chosen, *, is_watched: bool) -> None:
 @LABELS
 @listing.WATCH
 @shared
-def ps(chosen: Chosen, deployment: str, *, labels: Selectors, is_watched: bool) -> None:
+def ps(opts: Chosen, deployment: str, *, labels: Selectors, is_watched: bool) -> None:
     """List replicas, of one deployment or of all."""
-    with open_fleet(chosen.context) as opened:
+    with open_fleet(opts.context) as fleet:
 
-        def ask(known: str, wait: float) -> tuple[Sequence[ReplicaRow] | None, str]:
-            rows, etag = opened.hub.replicas_since(deployment, known, wait)
-            if deployment and not rows and not known:
-                _name_unknown(opened, deployment)
+        def fetch(
+            last_etag: str, wait: float
+        ) -> tuple[Sequence[ReplicaRow] | None, str]:
+            rows, etag = fleet.hub.replicas_since(deployment, last_etag, wait)
+            if deployment and not rows and not last_etag:
+                _warn_unknown(fleet, deployment)
             if rows and labels:
-                nodes = {row.name for row in labelled(opened.hub.nodes(), labels)}
+                nodes = {row.name for row in labelled(fleet.hub.nodes(), labels)}
                 rows = tuple(row for row in rows if row.node in nodes)
             return rows, etag
 
-        shown = Listing(
-            ask=ask,
+        view = Listing(
+            ask=fetch,
             data=tables.replica,
-            table=lambda rows: tables.replicas(
-                rows, time.time(), is_wide=chosen.is_wide
-            ),
+            table=lambda rows: tables.replicas(rows, time.time(), is_wide=opts.is_wide),
             key=("deployment", "replica", "node", "revision"),
         )
-        listing.show(chosen, shown, is_watched=is_watched)
+        listing.show(opts, view, is_watched=is_watched)
 
 
 def labelled(rows: Sequence[NodeRow], labels: Selectors) -> Sequence[NodeRow]:
@@ -117,52 +122,55 @@ def labelled(rows: Sequence[NodeRow], labels: Selectors) -> Sequence[NodeRow]:
         return rows
     from edge.ctl.fleet import device_rows
 
-    wanted = [pair for selector in labels for pair in selector.items()]
-    return device_rows.labelled(rows, wanted)
+    pairs = [pair for selector in labels for pair in selector.items()]
+    return device_rows.labelled(rows, pairs)
 
 
-def _name_strangers(opened: Fleet, rows: Sequence[NodeRow]) -> None:
-    """Say whom only the hub takes for a member.
+def _warn_unverified(fleet: Fleet, rows: Sequence[NodeRow]) -> None:
+    """Warn about devices that only the hub accepts as members.
 
-    The documents are asked for after the rows: who joins just now is in both.
+    The documents are fetched after the rows, so a device that joins meanwhile is in
+    both.
     """
     if len(rows) > strangers.FEW:
-        opened.fetch("revocation")
-    doubted = strangers.doubted(rows, opened.ledger)
-    opened.fetch(*(DEVICES if doubted is None else strangers.streams(doubted)))
-    opened.warn()
-    for row in (each for each in rows if doubted is None or each.id in doubted):
-        if row.state != "revoked" and row.id not in opened.ledger.members:
-            who = f"{row.name} ({row.id})"
-            terminal.tell(f"edgectl: no token of this fleet leads to {who}")
+        fleet.fetch("revocation")
+    to_verify = strangers.doubted(rows, fleet.ledger)
+    fleet.fetch(*(DEVICES if to_verify is None else strangers.streams(to_verify)))
+    fleet.warn()
+    for row in (each for each in rows if to_verify is None or each.id in to_verify):
+        if row.state != "revoked" and row.id not in fleet.ledger.members:
+            device = f"{row.name} ({row.id})"
+            terminal.tell(f"warning: no trusted token of this fleet admitted {device}")
 
 
-def _name_quiet(opened: Fleet) -> None:
-    """Say where somebody works: devices come and go there, and nobody is told."""
-    opened.fetch("maintenance/")
-    for each in maintenance.sentences(opened.ledger.quiet(opened.now())):
-        terminal.tell(each)
+def _print_maintenance(fleet: Fleet) -> None:
+    """Print the sites in maintenance, where devices go offline without an alert."""
+    fleet.fetch("maintenance/")
+    for line in maintenance.sentences(fleet.ledger.quiet(fleet.now())):
+        terminal.tell(line)
 
 
-def _name_unknown(opened: Fleet, deployment: str) -> None:
-    """Say that there is no such deployment; a script may wait for it all the same."""
+def _warn_unknown(fleet: Fleet, deployment: str) -> None:
+    """Report an unknown deployment without failing: a script may be waiting for it."""
     try:
-        opened.hub.status(deployment)
+        fleet.hub.status(deployment)
     except RequestError as error:
         terminal.tell(str(error))
 
 
-def _signed(opened: Fleet, rows: Iterable[DeploymentRow]) -> Sequence[dict[str, Any]]:
-    """Return what operators signed, with the hub's word on how it does."""
-    opened.sync_trust()
-    opened.fetch("deployment/")
-    opened.warn()
+def _deployment_rows(
+    fleet: Fleet, rows: Iterable[DeploymentRow]
+) -> Sequence[dict[str, Any]]:
+    """Return the verified deployments, with the hub's health counts."""
+    fleet.sync_trust()
+    fleet.fetch("deployment/")
+    fleet.warn()
     counts = {row.name: row for row in rows}
-    found = sorted(opened.ledger.deployments.values(), key=lambda each: each.name)
-    return [_line(each, counts.get(each.name)) for each in found]
+    verified = sorted(fleet.ledger.deployments.values(), key=lambda each: each.name)
+    return [_deployment_row(each, counts.get(each.name)) for each in verified]
 
 
-def _line(signed: Deployment, row: DeploymentRow | None) -> dict[str, Any]:
+def _deployment_row(signed: Deployment, row: DeploymentRow | None) -> dict[str, Any]:
     images = {
         f"{image.reference}:{image.tag}".rstrip(":")
         for each in signed.workloads
@@ -179,8 +187,8 @@ def _line(signed: Deployment, row: DeploymentRow | None) -> dict[str, Any]:
     }
 
 
-def _deployments(rows: Iterable[dict[str, Any]], *, is_wide: bool) -> str:
-    titles = ("NAME", "VERSION", "HEALTHY", "SIGNED", "WORKLOADS")
+def _format_deployments(rows: Iterable[dict[str, Any]], *, is_wide: bool) -> str:
+    titles = ("NAME", "REVISION", "HEALTHY", "SIGNED", "WORKLOADS")
     lines = (
         (
             row["name"],

@@ -1,7 +1,7 @@
-"""`edgectl simulate`: what would happen to a manifest when devices and wires fail.
+"""`edgectl simulate`: shows how a manifest behaves when devices and links fail.
 
-No fleet is asked and nothing is signed: a whole fleet is played in this process, in
-virtual time, with the logic that devices and hub really run (`edge.sim`).
+No hub is contacted and nothing is signed: a whole fleet is simulated in this process,
+in virtual time, with the real logic of devices and hub (`edge.sim`).
 """
 
 import sys
@@ -27,28 +27,25 @@ from edge.sim.scenario import faults, mishaps
 from edge.sim.scenario.scenario import Scenario
 
 LASTS = 120.0
-ROLLOUT = (
-    "edgectl: rollouts are not played: this is the manifest as if it ran everywhere"
-    " already"
-)
+ROLLOUT = "warning: rollouts are not simulated; the manifest starts fully deployed"
 DEVICES_MAX = 100
 FAULTS = (
-    ("kill", "NODE@TIME", "A power cut."),
-    ("boot", "NODE@TIME", "Power, or life, is back."),
-    ("cut", "A-B@TIME", "A wire is cut; A>B: one way; A: all its wires; hub, broker."),
-    ("partition", "A,B|C@TIME", "Nothing gets from one group to another."),
-    ("heal", "A-B@TIME", "What was cut is whole again; all@TIME: everything."),
-    ("crash", "NODE@TIME", "The daemon dies, and is started again."),
-    ("pause", "NODE@TIME-TIME", "The daemon hangs."),
-    ("suspend", "NODE@TIME-TIME", "The whole machine sleeps."),
-    ("leave", "NODE@TIME", "An orderly shutdown hands over."),
+    ("kill", "NODE@TIME", "Cut a device's power."),
+    ("boot", "NODE@TIME", "Power a device on, or restart it."),
+    ("cut", "A-B@TIME", "Cut a link; A>B: one way; A: all links. Also hub, broker."),
+    ("partition", "A,B|C@TIME", "Partition the network into groups."),
+    ("heal", "A-B@TIME", "Restore a link; all@TIME restores all."),
+    ("crash", "NODE@TIME", "Crash and restart the daemon."),
+    ("pause", "NODE@TIME-TIME", "Freeze the daemon."),
+    ("suspend", "NODE@TIME-TIME", "Suspend the whole machine."),
+    ("leave", "NODE@TIME", "Shut down cleanly, handing replicas over."),
 )
 
 
 def _with_faults(command: click.Command) -> click.Command:
-    for name, shape, text in reversed(FAULTS):
+    for name, metavar, text in reversed(FAULTS):
         option = click.Option(
-            [f"--{name}", name], multiple=True, metavar=shape, help=text
+            [f"--{name}", name], multiple=True, metavar=metavar, help=text
         )
         command.params.insert(2, option)
     return command
@@ -58,29 +55,36 @@ def _with_faults(command: click.Command) -> click.Command:
 @click.command()
 @click.argument("file", type=click.Path(path_type=Path), metavar="MANIFEST")
 @click.option(
-    "--site", "sites", multiple=True, metavar="NAME:COUNT", help="A site; n1, n2, …"
+    "--site",
+    "sites",
+    multiple=True,
+    metavar="NAME:COUNT",
+    help="Add a site; repeatable.",
 )
 @click.option(
-    "--label", "labels", multiple=True, metavar="NODE:KEY=VALUE", help="Worn by NODE."
+    "--label", "labels", multiple=True, metavar="NODE:KEY=VALUE", help="Label a device."
 )
-@click.option("--loss", default="0%", metavar="SHARE", help="Datagrams lost: 20%.")
-@click.option("--delay", default="", metavar="TIME[-TIME]", help="One way: 50ms-250ms.")
-@click.option("--for", "lasts", type=DURATION, default=LASTS, help="How long to play.")
-@click.option("--seed", type=int, default=1, help="Other luck.")
+@click.option("--loss", default="0%", metavar="SHARE", help="Packet loss: 20%.")
+@click.option("--delay", default="", metavar="TIME[-TIME]", help="Latency: 50ms-250ms.")
+@click.option("--for", "lasts", type=DURATION, default=LASTS, help="Simulated time.")
+@click.option("--seed", type=int, default=1, help="Random seed.")
 @shared
-def simulate(chosen: Chosen, /, *, file: Path, **asked: object) -> None:
-    """Play MANIFEST on invented devices, and tell what happens when they fail."""
-    given = msgspec.convert(asked, Asked)
-    written = manifests.read(file)
-    if written.rollout is not None:
+def simulate(opts: Chosen, /, *, file: Path, **values: object) -> None:
+    """Simulate MANIFEST on virtual devices, and show the effect of failures.
+
+    Devices are named n1, n2 and so on. No hub is contacted and nothing is signed.
+    """
+    settings = msgspec.convert(values, Asked)
+    parsed = manifests.read(file)
+    if parsed.rollout is not None:
         terminal.tell(ROLLOUT)
-    story = _play(scenario(written, given))
-    shown = chosen.data(story) if chosen.is_json else playback.told(story)
-    terminal.show(shown)
+    result = _run_with_progress(scenario(parsed, settings))
+    output = opts.data(result) if opts.is_json else playback.told(result)
+    terminal.show(output)
 
 
 class Asked(msgspec.Struct, frozen=True, kw_only=True):
-    """The options as they were typed."""
+    """The options of `edgectl simulate`, unparsed."""
 
     sites: tuple[str, ...] = ()
     labels: tuple[str, ...] = ()
@@ -100,72 +104,74 @@ class Asked(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def mishaps(self) -> Mapping[str, tuple[str, ...]]:
-        """Return what shall go wrong, and right again, by option."""
+        """Return the values of each fault and recovery option."""
         return {name: getattr(self, name) for name, _, _ in FAULTS}
 
 
-def scenario(written: Manifest, asked: Asked) -> Scenario:
-    """Return the world that was asked for; raise `ConfigError` for an odd question."""
-    sites = _sites(asked.sites or ("home:3",))
+def scenario(parsed: Manifest, settings: Asked) -> Scenario:
+    """Build the scenario from the options; raise `ConfigError` if one is invalid."""
+    sites = _sites(settings.sites or ("home:3",))
     machines = fleet.machines(sites)
     names = [each.name for each in machines]
-    here = {site: [m.name for m in machines if m.site == site] for site in sites}
+    by_site = {site: [m.name for m in machines if m.site == site] for site in sites}
     return Scenario(
-        seed=asked.seed,
+        seed=settings.seed,
         sites=sites,
-        deployments={written.name: _workloads(written)},
-        together=frozenset([written.name] if written.together else []),
-        lasts=SETTLED + asked.lasts,
-        weather=_weather(asked),
-        faults=mishaps.read(asked.mishaps, names, SETTLED),
-        labels=_labels(asked.labels, names),
-        voters={s: tuple(sorted(found)[:INITIAL_MAX]) for s, found in here.items()},
+        deployments={parsed.name: _workloads(parsed)},
+        together=frozenset([parsed.name] if parsed.together else []),
+        lasts=SETTLED + settings.lasts,
+        weather=_network_conditions(settings),
+        faults=mishaps.read(settings.mishaps, names, SETTLED),
+        labels=_labels(settings.labels, names),
+        voters={s: tuple(sorted(found)[:INITIAL_MAX]) for s, found in by_site.items()},
     )
 
 
-def _play(asked: Scenario) -> Story:
-    """Play it, with a bar for whoever waits at a terminal."""
+def _run_with_progress(plan: Scenario) -> Story:
+    """Run the simulation, with a progress bar on a terminal."""
     if not sys.stderr.isatty():
-        return playback.play(asked)
-    whole = int(asked.lasts)
-    with click.progressbar(length=whole, label="playing", file=sys.stderr) as bar:
-        return playback.play(asked, lambda seconds: bar.update(round(seconds)))
+        return playback.play(plan)
+    total = int(plan.lasts)
+    with click.progressbar(length=total, label="simulating", file=sys.stderr) as bar:
+        return playback.play(plan, lambda seconds: bar.update(round(seconds)))
 
 
-def _workloads(written: Manifest) -> tuple[Workload, ...]:
-    """Return the workloads with invented images: no registry is asked."""
-    names = manifest.images(written)
-    return manifest.resolve(written, {each: fleet.image(each) for each in names})
+def _workloads(parsed: Manifest) -> tuple[Workload, ...]:
+    """Return the workloads with fake image digests, without contacting a registry."""
+    names = manifest.images(parsed)
+    return manifest.resolve(parsed, {each: fleet.image(each) for each in names})
 
 
 def _sites(texts: Sequence[str]) -> dict[str, int]:
-    found: dict[str, int] = {}
+    counts: dict[str, int] = {}
     for text in texts:
         name, _, count = text.partition(":")
         if not name or not count.isdecimal() or int(count) < 1:
             raise ConfigError(f"cannot read site {text!r}; write NAME:COUNT: home:3")
-        found[name] = found.get(name, 0) + int(count)
-    if sum(found.values()) > DEVICES_MAX:
+        counts[name] = counts.get(name, 0) + int(count)
+    if sum(counts.values()) > DEVICES_MAX:
         raise ConfigError(f"cannot simulate more than {DEVICES_MAX} devices")
-    return found
+    return counts
 
 
 def _labels(texts: Sequence[str], nodes: Sequence[str]) -> dict[str, dict[str, str]]:
-    found: dict[str, dict[str, str]] = {}
+    labels: dict[str, dict[str, str]] = {}
     for text in texts:
         node, _, label = text.partition(":")
         key, sign, value = label.partition("=")
         if node not in nodes or not key or not sign:
             problem = f"cannot read label {text!r}; write NODE:KEY=VALUE"
             raise ConfigError(f"{problem}, such as {nodes[0]}:role=sensor")
-        found.setdefault(node, {})[key] = value
-    return found
+        labels.setdefault(node, {})[key] = value
+    return labels
 
 
-def _weather(asked: Asked) -> Weather:
-    least, sign, most = asked.delay.partition("-")
+def _network_conditions(settings: Asked) -> Weather:
+    least, sign, most = settings.delay.partition("-")
     delay = faults.seconds(least) if least else CLEAN.delay
     jitter = faults.seconds(most) - delay if sign else CLEAN.jitter
     if jitter < 0:
-        raise ConfigError(f"cannot delay {asked.delay}: it ends before it begins")
-    return Weather(loss=faults.share(asked.loss), delay=delay, jitter=jitter)
+        raise ConfigError(
+            f"cannot delay {settings.delay}: the maximum is below the minimum"
+        )
+    return Weather(loss=faults.share(settings.loss), delay=delay, jitter=jitter)

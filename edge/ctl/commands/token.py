@@ -1,4 +1,4 @@
-"""`edgectl token`: join files, by which devices become members."""
+"""`edgectl token`: manages the join tokens with which devices enrol."""
 
 import secrets
 import sys
@@ -22,46 +22,56 @@ from edge.joinfile import JoinFile
 from edge.legible import counted
 from edge.trust import authority
 
-ID_BYTES = 6  # 48 bits tell the tokens of one fleet apart
+ID_BYTES = 6  # 48 bits keep the token ids of one fleet unique
 OPEN_FOR = 24 * 3600.0
 OPENS_BEFORE = 300.0
-"""Seconds a token opens before it is made: the hub's clock may be behind this one."""
+"""A token is valid this long before its creation: the hub's clock may be behind."""
 SUMS, SUMS_MAX = "SHA256SUMS", 64 * 1024
 INSTALLED = Path(sys.prefix) / "share" / "packages"
-"""Where edgectl's own package brings the digests of its release."""
+"""Where edgectl's Debian package installs the checksums of its release."""
 
 
 @click.group()
 def token() -> None:
-    """Make join files for devices."""
+    """Manage join tokens for new devices."""
 
 
 @token.command()
-@click.option("--site", type=NAME, help="Where the devices are.")
-@click.option("--label", "labels", multiple=True, help="key=value; repeatable.")
-@click.option("--uses", type=click.IntRange(1, 1_000_000), default=1, help="1.")
-@click.option("--expires", type=LIFETIME, default=OPEN_FOR, help="24h.")
-@click.option("--approve", is_flag=True, help="Nothing runs before `node approve`.")
-@click.option("--hub", "hubs", multiple=True, help="Address for the devices.")
-@click.option("--replaces", type=NAME, help="Revoke this device; the new one is it.")
-@click.option("--yes", is_flag=True, help="Do not ask.")
+@click.option("--site", type=NAME, help="Site that the devices join.")
+@click.option("--label", "labels", multiple=True, help="Label: key=value; repeatable.")
 @click.option(
-    "--file", type=click.Path(path_type=Path), help="Write to a new file, for you only."
+    "--uses",
+    type=click.IntRange(1, 1_000_000),
+    default=1,
+    help="How many devices may join (default: 1).",
+)
+@click.option(
+    "--expires",
+    type=LIFETIME,
+    default=OPEN_FOR,
+    help="How long the token is valid (default: 24h).",
+)
+@click.option("--approve", is_flag=True, help="Require `node approve` to run work.")
+@click.option("--hub", "hubs", multiple=True, help="Hub URL for devices; repeatable.")
+@click.option("--replaces", type=NAME, help="Revoke and replace this device.")
+@click.option("--yes", is_flag=True, help="Skip confirmation.")
+@click.option(
+    "--file", type=click.Path(path_type=Path), help="Write to a new private file."
 )
 @click.option(
     "--print-join-command",
     "as_command",
     is_flag=True,
-    help="One line for the devices' shell, instead of a join file.",
+    help="Print a shell command instead of a join file.",
 )
 @click.option(
     "--packages",
     type=click.Path(path_type=Path),
-    help="Folder with SHA256SUMS of the devices' packages, for that line.",
+    help="Folder with the device packages' SHA256SUMS, for that command.",
 )
 @shared
 def create(  # noqa: PLR0913 - one parameter for each term of a voucher
-    chosen: Chosen,
+    opts: Chosen,
     *,
     site: str | None,
     labels: tuple[str, ...],
@@ -75,29 +85,33 @@ def create(  # noqa: PLR0913 - one parameter for each term of a voucher
     as_command: bool,
     packages: Path | None,
 ) -> None:
-    """Write a join file to stdout, or --file; whoever holds it can add devices.
+    """Create a join token, and write its join file to stdout or --file.
 
-    With --print-join-command it is one line for the shell of a Debian machine: that
-    fetches edge-node's package from the hub, checks it, installs it and joins. An
-    edgectl that knows no such package prints a line for machines that have edge-node.
+    Anyone who has the file can add devices to the fleet.
 
-    With --replaces it is good for one device, which takes the name of a broken one, and
-    its site and labels where none are given.
+    --print-join-command prints one line to run on a Debian machine. It downloads
+    edge-node's package from the hub, verifies it, installs it and joins. If this
+    edgectl knows no such package, the line expects edge-node to be installed.
+
+    With --replaces, the token admits one device. It takes the name of the broken one,
+    and its site and labels unless others are given.
     """
     addresses = tuple(str(web.address(each, port=PORT)) for each in hubs)
-    with open_fleet(chosen.context) as opened:
-        opened.sync_trust()
-        opened.fetch(*DEVICES)
-        gone = _replaced(opened, replaces, is_yes=yes) if replaces else None
-        if gone is not None:
-            site, uses = site or gone.site, 1
+    with open_fleet(opts.context) as fleet:
+        fleet.sync_trust()
+        fleet.fetch(*DEVICES)
+        replaced = _revoke_replaced(fleet, replaces, is_yes=yes) if replaces else None
+        if replaced is not None:
+            site, uses = site or replaced.site, 1
         if site is None:
             raise click.UsageError("Missing option '--site'.")
-        given = approval.parse_labels(labels) or (gone.labels if gone else {})
+        device_labels = approval.parse_labels(labels) or (
+            replaced.labels if replaced else {}
+        )
         seed = secrets.token_bytes(sealing.SEED_BYTES)
-        now = opened.now()
-        made = Voucher(
-            fleet=opened.context.fleet,
+        now = fleet.now()
+        voucher = Voucher(
+            fleet=fleet.context.fleet,
             id=f"v-{secrets.token_hex(ID_BYTES)}",
             key=sealing.SigningKey(seed).public,
             site=site,
@@ -105,52 +119,52 @@ def create(  # noqa: PLR0913 - one parameter for each term of a voucher
             opens_at=now - OPENS_BEFORE,
             closes_at=now + expires,
             issued_at=now,
-            labels=given,
+            labels=device_labels,
             approve=approve,
-            scope=opened.me.scope.name,
+            scope=fleet.me.scope.name,
             replaces=replaces or "",
         )
-        join = _join(opened, made, seed, addresses)
+        join = _join_file(fleet, voucher, seed, addresses)
         text = joinfile.render(join)
         if as_command:
-            offered = _offered(opened, packages)
+            offered = _available_packages(fleet, packages)
             text = join_command.render(text, join.hubs[0], offered) + "\n"
-        with outlet.written(file, text, made.id):
-            opened.hand_in([made], [join.voucher])
-    until = tables.moment(made.closes_at)
+        with outlet.written(file, text, voucher.id):
+            fleet.hand_in([voucher], [join.voucher])
+    until = tables.moment(voucher.closes_at)
     devices = counted(uses, "device")
-    terminal.tell(f"token {made.id}: {devices} at {site}, until {until}")
+    terminal.tell(f"token {voucher.id}: {devices} at {site}, until {until}")
     if file is None:
-        outlet.printed(text, made.id)
+        outlet.printed(text, voucher.id)
 
 
-def _replaced(opened: Fleet, name: str, *, is_yes: bool) -> Node | Voucher:
-    """Revoke the device of a name; return what gave it its site and labels."""
-    ledger = opened.ledger
+def _revoke_replaced(fleet: Fleet, name: str, *, is_yes: bool) -> Node | Voucher:
+    """Revoke a device; return the document that holds its site and labels."""
+    ledger = fleet.ledger
     device = ledger.names.get(name, "")
-    word = ledger.word_on(device)
-    if word is None:
+    document = ledger.word_on(device)
+    if document is None:
         raise not_found(f"cannot find node {name!r}; see `edgectl get nodes`")
     if not ledger.is_revoked(device):
         if not is_yes:
-            question = f"Revoke {name}? It is trusted no more, and its work moves away."
+            question = f"Revoke {name}? It loses access, and its replicas move away."
             click.confirm(question, abort=True, err=True)
-        opened.submit(revocation(opened, devices=(device,)))
+        fleet.submit(revocation(fleet, devices=(device,)))
         terminal.tell(f"{name}: revoked; approve the new one when it has joined")
-    return word
+    return document
 
 
 @token.command("list")
 @shared
-def list_tokens(chosen: Chosen) -> None:
-    """List the tokens that were made, and how often each was used."""
-    with open_fleet(chosen.context) as opened:
-        _learn(opened)
-        opened.warn()
-        rows = [_row(opened, each) for each in opened.hub.vouchers()]
+def list_tokens(opts: Chosen) -> None:
+    """List join tokens and how often each was used."""
+    with open_fleet(opts.context) as fleet:
+        _fetch_tokens(fleet)
+        fleet.warn()
+        rows = [_row(fleet, each) for each in fleet.hub.vouchers()]
     rows.sort(key=lambda row: str(row["id"]))
-    if chosen.is_json:
-        terminal.show(chosen.data(rows))
+    if opts.is_json:
+        terminal.show(opts.data(rows))
         return
     lines = (
         (
@@ -162,93 +176,95 @@ def list_tokens(chosen: Chosen) -> None:
         )
         for row in rows
     )
-    terminal.show(tables.table(("ID", "STATE", "SITE", "USED", "UNTIL"), lines))
+    terminal.show(tables.table(("ID", "STATE", "SITE", "USED", "EXPIRES"), lines))
 
 
 @token.command()
 @click.argument("identity", metavar="ID")
-@click.option("--yes", is_flag=True, help="Do not ask.")
+@click.option("--yes", is_flag=True, help="Skip confirmation.")
 @shared
-def revoke(chosen: Chosen, identity: str, *, yes: bool) -> None:
-    """Trust neither token ID nor any device that joined by it from now on."""
-    with open_fleet(chosen.context) as opened:
-        _learn(opened)
-        # Also one that is not believed here: its devices are members for the hub.
-        found = [each for each in opened.hub.vouchers() if each.id == identity]
-        if not found and identity not in opened.ledger.vouchers:
+def revoke(opts: Chosen, identity: str, *, yes: bool) -> None:
+    """Revoke token ID and every device that joined with it."""
+    with open_fleet(opts.context) as fleet:
+        _fetch_tokens(fleet)
+        # Include a token that is not trusted here: the hub still accepts its devices.
+        matches = [each for each in fleet.hub.vouchers() if each.id == identity]
+        if not matches and identity not in fleet.ledger.vouchers:
             raise not_found(f"cannot find token {identity!r}; see `edgectl token list`")
-        uses = len(opened.ledger.uses.get(identity, ()))
-        devices = counted(max(uses, *(each.used for each in found), 0), "device")
+        uses = len(fleet.ledger.uses.get(identity, ()))
+        devices = counted(max(uses, *(each.used for each in matches), 0), "device")
         if not yes:
             click.confirm(f"Revoke the token and its {devices}?", abort=True, err=True)
-        opened.submit(revocation(opened, vouchers=(identity,)))
+        fleet.submit(revocation(fleet, vouchers=(identity,)))
     terminal.tell(f"revoked token {identity} and {devices}")
 
 
-def _offered(opened: Fleet, named: Path | None) -> Mapping[str, tuple[str, str]]:
+def _available_packages(
+    fleet: Fleet, folder: Path | None
+) -> Mapping[str, tuple[str, str]]:
     """Return the packages whose digests are known here, if the hub has them.
 
-    Raises `ConfigError`, before a token is made that nobody could use.
+    Raises `ConfigError` before an unusable token is created.
     """
-    path = (named or INSTALLED) / SUMS
+    path = (folder or INSTALLED) / SUMS
     sums = files.read(path, at_most=SUMS_MAX)
-    if sums is None and named is None:  # installed by pip, as devices may be
-        terminal.tell("the line is for devices on which edge-node is installed")
+    if sums is None and folder is None:  # installed by pip, as devices may be
+        terminal.tell("this command requires edge-node to be installed on the device")
         return {}
     if sums is None:
         raise ConfigError(f"cannot make the command: there is no {path}")
     known = join_command.packages(sums.decode(errors="replace"))
-    there = opened.hub.packages()
-    if missing := sorted({name for name, _ in known.values()} - set(there)):
+    on_hub = fleet.hub.packages()
+    if missing := sorted({name for name, _ in known.values()} - set(on_hub)):
         problem = f"cannot make the command: the hub has no {missing[0]}"
-        advice = "put it into /var/lib/tutti-hub/packages there, or use one release"
-        raise ConfigError(f"{problem}, but {', '.join(there) or 'none'}; {advice}")
+        advice = "copy it to /var/lib/tutti-hub/packages, or use matching releases"
+        raise ConfigError(f"{problem} (has: {', '.join(on_hub) or 'none'}); {advice}")
     return known
 
 
-def _learn(opened: Fleet) -> None:
-    opened.sync_trust()
-    opened.fetch("voucher/", "revocation", "member/")
+def _fetch_tokens(fleet: Fleet) -> None:
+    fleet.sync_trust()
+    fleet.fetch("voucher/", "revocation", "member/")
 
 
 def revocation(
-    opened: Fleet, devices: tuple[str, ...] = (), vouchers: tuple[str, ...] = ()
+    fleet: Fleet, devices: tuple[str, ...] = (), vouchers: tuple[str, ...] = ()
 ) -> Revocation:
-    """Return the next revocation: all of the one before, and these."""
-    before = opened.ledger.revocation
+    """Return the next revocation list: the previous entries plus these."""
+    before = fleet.ledger.revocation
     return Revocation(
-        fleet=opened.context.fleet,
-        version=opened.memory.next_version("revocation"),
-        issued_at=opened.now(),
-        devices=_more(before.devices if before else (), devices),
-        vouchers=_more(before.vouchers if before else (), vouchers),
+        fleet=fleet.context.fleet,
+        version=fleet.memory.next_version("revocation"),
+        issued_at=fleet.now(),
+        devices=_union(before.devices if before else (), devices),
+        vouchers=_union(before.vouchers if before else (), vouchers),
     )
 
 
-def _more(before: tuple[str, ...], new: tuple[str, ...]) -> tuple[str, ...]:
+def _union(before: tuple[str, ...], new: tuple[str, ...]) -> tuple[str, ...]:
     return tuple(sorted({*before, *new}))
 
 
-def _join(
-    opened: Fleet, voucher: Voucher, seed: bytes, hubs: tuple[str, ...]
+def _join_file(
+    fleet: Fleet, voucher: Voucher, seed: bytes, hubs: tuple[str, ...]
 ) -> JoinFile:
-    floors = {"trust": opened.trust.version}
-    if opened.ledger.revocation is not None:
-        floors["revocation"] = opened.ledger.revocation.version
+    floors = {"trust": fleet.trust.version}
+    if fleet.ledger.revocation is not None:
+        floors["revocation"] = fleet.ledger.revocation.version
     return JoinFile(
         fleet=voucher.fleet,
-        root=opened.context.anchor,
-        hubs=hubs or tuple(hub.url for hub in opened.trust.hubs),
+        root=fleet.context.anchor,
+        hubs=hubs or tuple(hub.url for hub in fleet.trust.hubs),
         seed=seed,
-        voucher=opened.sign(voucher),
+        voucher=fleet.sign(voucher),
         floors=floors,
     )
 
 
-def _row(opened: Fleet, voucher: VoucherRow) -> dict[str, object]:
+def _row(fleet: Fleet, voucher: VoucherRow) -> dict[str, object]:
     return {
         "id": voucher.id,
-        "state": _state(opened, voucher),
+        "state": _state(fleet, voucher),
         "site": voucher.site,
         "labels": voucher.labels,
         "uses": voucher.uses,
@@ -259,13 +275,13 @@ def _row(opened: Fleet, voucher: VoucherRow) -> dict[str, object]:
     }
 
 
-def _state(opened: Fleet, voucher: VoucherRow) -> str:
-    """Return the one word for a token; ``void``: its signer may sign no longer."""
-    ledger = opened.ledger
+def _state(fleet: Fleet, voucher: VoucherRow) -> str:
+    """Return a token's state; ``void`` means that its signer may no longer sign."""
+    ledger = fleet.ledger
     revoked = ledger.revocation.vouchers if ledger.revocation else ()
     if voucher.revoked or voucher.id in revoked:
         return "revoked"
-    if not voucher.opens_at <= opened.now() < voucher.closes_at:
+    if not voucher.opens_at <= fleet.now() < voucher.closes_at:
         return "closed"
     signers = ledger.signed.get(f"voucher/{voucher.id}", frozenset())
     return "open" if authority.may_sign_today(ledger, signers) else "void"

@@ -1,4 +1,4 @@
-"""`edgectl top`: how busy devices and workloads are."""
+"""`edgectl top`: shows the resource usage of devices and workloads."""
 
 import time
 from collections.abc import Callable, Iterable
@@ -18,87 +18,87 @@ from edge.ctl.output.exits import Ended
 from edge.ctl.remote import calling, targets
 
 LOOK_EVERY = 3.0
-"""Seconds between two looks of who watches; most devices tell figures each minute."""
+"""Seconds between refreshes; most devices report metrics every minute."""
 ORDERS = tuple({**usage.DEVICE_ORDERS, **usage.WORKLOAD_ORDERS})
 
 
 @click.command()
 @click.argument("name", default="", shell_complete=DEPLOYMENTS)
 @click.option(
-    "--sort", "order", type=click.Choice(ORDERS), help="Show the most needy first."
+    "--sort", "order", type=click.Choice(ORDERS), help="Sort by this, worst first."
 )
 @LABELS
 @listing.WATCH
 @shared
 def top(
-    chosen: Chosen, name: str, order: str | None, *, labels: Selectors, is_watched: bool
+    opts: Chosen, name: str, order: str | None, *, labels: Selectors, is_watched: bool
 ) -> None:
-    """Show how busy the devices are, or the replicas of NAME.
+    """Show the resource usage of devices, or of the replicas of NAME.
 
-    NAME is a deployment, a workload or a replica: web, web/nginx, web/nginx.2. Or it is
-    a device: then all that runs there is shown. AGE says how old the figures are.
+    NAME is a deployment, a workload or a replica: web, web/nginx, web/nginx.2. It can
+    also be a device, to show all of its replicas. AGE is the age of the metrics.
     """
     orders = usage.WORKLOAD_ORDERS if name else usage.DEVICE_ORDERS
     if order and order not in orders:
         what = "replicas" if name else "devices"
-        problem = f"cannot sort {what} by {order}; take {', '.join(orders)}"
+        problem = f"cannot sort {what} by {order}; use {', '.join(orders)}"
         raise click.UsageError(problem)
-    with open_fleet(chosen.context) as opened:
+    with open_fleet(opts.context) as fleet:
 
-        def look(find: Callable[[], Iterable[Use]]) -> Ask[Use]:
-            def ask(known: str, _wait: float) -> tuple[list[Use], str]:
-                if known:
+        def poller(find: Callable[[], Iterable[Use]]) -> Ask[Use]:
+            def fetch(last_etag: str, _wait: float) -> tuple[list[Use], str]:
+                if last_etag:
                     time.sleep(LOOK_EVERY)
-                rows = _labelled(opened, labels, find())
+                rows = _labelled(fleet, labels, find())
                 return usage.ordered(rows, order), "seen"
 
-            return ask
+            return fetch
 
         if name:
-            of_work = Listing(
-                ask=look(lambda: _workloads(opened, name)),
+            workload_view = Listing(
+                ask=poller(lambda: _workloads(fleet, name)),
                 data=usage.data,
                 table=lambda rows: usage.workloads_table(
-                    rows, opened.now(), is_wide=chosen.is_wide
+                    rows, fleet.now(), is_wide=opts.is_wide
                 ),
                 key=("deployment", "workload", "node"),
             )
-            listing.show(chosen, of_work, is_watched=is_watched)
+            listing.show(opts, workload_view, is_watched=is_watched)
         else:
-            of_devices = Listing(
-                ask=look(lambda: _devices(opened)),
+            device_view = Listing(
+                ask=poller(lambda: _devices(fleet)),
                 data=usage.data,
                 table=lambda rows: usage.devices_table(
-                    rows, opened.now(), is_wide=chosen.is_wide
+                    rows, fleet.now(), is_wide=opts.is_wide
                 ),
                 key=("node",),
             )
-            listing.show(chosen, of_devices, is_watched=is_watched)
+            listing.show(opts, device_view, is_watched=is_watched)
 
 
-def _devices(opened: Fleet) -> Iterable[DeviceUse]:
-    return map(usage.device, opened.hub.figures(usage.OF_DEVICES))
+def _devices(fleet: Fleet) -> Iterable[DeviceUse]:
+    return map(usage.device, fleet.hub.figures(usage.OF_DEVICES))
 
 
-def _workloads(opened: Fleet, name: str) -> Iterable[WorkloadUse]:
-    rows = _replicas(opened, name)
-    return usage.workloads(rows, opened.hub.figures(usage.keys(rows)))
+def _workloads(fleet: Fleet, name: str) -> Iterable[WorkloadUse]:
+    rows = _replicas(fleet, name)
+    return usage.workloads(rows, fleet.hub.figures(usage.keys(rows)))
 
 
-def _replicas(opened: Fleet, name: str) -> tuple[ReplicaRow, ...]:
-    """Return the replicas that are meant; what none is called may be a device."""
+def _replicas(fleet: Fleet, name: str) -> tuple[ReplicaRow, ...]:
+    """Return the replicas that match a name, or else those on the device so named."""
     try:
-        return targets.matching(calling.replicas(opened, name), name)
+        return targets.matching(calling.replicas(fleet, name), name)
     except Ended:
-        here = tuple(row for row in opened.hub.replicas() if row.node == name)
-        if here or any(row.name == name for row in opened.hub.nodes()):
-            return here
+        on_node = tuple(row for row in fleet.hub.replicas() if row.node == name)
+        if on_node or any(row.name == name for row in fleet.hub.nodes()):
+            return on_node
         raise
 
 
-def _labelled(opened: Fleet, labels: Selectors, rows: Iterable[Use]) -> list[Use]:
-    found = list(rows)
+def _labelled(fleet: Fleet, labels: Selectors, rows: Iterable[Use]) -> list[Use]:
+    usages = list(rows)
     if not labels:
-        return found
-    nodes = {each.name for each in show.labelled(opened.hub.nodes(), labels)}
-    return [row for row in found if row.node in nodes]
+        return usages
+    nodes = {each.name for each in show.labelled(fleet.hub.nodes(), labels)}
+    return [row for row in usages if row.node in nodes]

@@ -1,4 +1,4 @@
-"""`edgectl why`: the decisions that led to what a replica or a device does."""
+"""`edgectl why`: explains the decisions behind a replica's or device's state."""
 
 from collections.abc import Iterator
 
@@ -18,79 +18,79 @@ from edge.legible import plain
 @click.command()
 @click.argument("name", shell_complete=DEPLOYMENTS)
 @shared
-def why(chosen: Chosen, name: str) -> None:
-    """Say why NAME runs where it does, or nowhere: which order, rule, device, when.
+def why(opts: Chosen, name: str) -> None:
+    """Explain why NAME runs where it does, or why it does not run.
 
     NAME is a deployment, a workload, a replica such as web/web.1, or a device.
     """
-    with open_fleet(chosen.context) as opened:
-        found = [*_of_work(opened, name), *_of_device(opened, name)]
-    if not found:
+    with open_fleet(opts.context) as fleet:
+        results = [*_explain_replicas(fleet, name), *_explain_device(fleet, name)]
+    if not results:
         problem = f"cannot find a deployment, replica or device {name!r}"
         raise not_found(f"{problem}; see `edgectl ps` and `edgectl get nodes`")
-    if chosen.is_json:
-        terminal.show(chosen.data(found))
+    if opts.is_json:
+        terminal.show(opts.data(results))
     else:
-        terminal.show("\n\n".join(map(_text, found)))
+        terminal.show("\n\n".join(map(_text, results)))
 
 
-def _of_work(opened: Fleet, name: str) -> Iterator[Reason]:
-    """Yield the answer for each replica that is meant."""
-    rows = [row for row in opened.hub.replicas() if reasons.is_meant(row, name)]
+def _explain_replicas(fleet: Fleet, name: str) -> Iterator[Reason]:
+    """Yield an explanation for each replica that matches the name."""
+    rows = [row for row in fleet.hub.replicas() if reasons.is_meant(row, name)]
     for deployment in sorted({row.deployment for row in rows}):
-        events = list(opened.hub.events(about={"deployment": deployment}).events)
-        mine = [row for row in rows if row.deployment == deployment]
+        events = list(fleet.hub.events(about={"deployment": deployment}).events)
+        own_rows = [row for row in rows if row.deployment == deployment]
         for node in reasons.witnesses(events):
-            events += opened.hub.events(about={"node": node}).events
-        known = {each.id: each for each in events}.values()
-        yield from reasons.of_replicas(mine, known)
+            events += fleet.hub.events(about={"node": node}).events
+        unique = {each.id: each for each in events}.values()
+        yield from reasons.of_replicas(own_rows, unique)
     if not rows:
-        yield from _of_nothing(opened, name)
+        yield from _explain_empty(fleet, name)
 
 
-def _of_nothing(opened: Fleet, name: str) -> Iterator[Reason]:
-    """Yield why a deployment has no replica at all: no device has its label."""
+def _explain_empty(fleet: Fleet, name: str) -> Iterator[Reason]:
+    """Yield why a deployment has no replica: it was deleted, or no device matches."""
     try:
-        status, _ = opened.hub.status(name)
+        status, _ = fleet.hub.status(name)
     except RequestError:
         return
     if status is None:
         return
-    gone = f"ended with version {status.version}" if status.deleted else ""
-    lacks = "; ".join(each.problem for each in status.unplaced)
-    yield Reason(subject=name, now=gone or "runs nowhere", waits_for=lacks)
+    deleted = f"deleted in revision {status.version}" if status.deleted else ""
+    problems = "; ".join(each.problem for each in status.unplaced)
+    yield Reason(subject=name, now=deleted or "not running", waits_for=problems)
 
 
-def _of_device(opened: Fleet, name: str) -> Iterator[Reason]:
-    """Yield the answer for the device of that name, if there is one."""
-    rows = [row for row in opened.hub.nodes() if row.name == name]
+def _explain_device(fleet: Fleet, name: str) -> Iterator[Reason]:
+    """Yield the explanation for the device with this name, if there is one."""
+    rows = [row for row in fleet.hub.nodes() if row.name == name]
     if rows:
-        replicas = opened.hub.replicas()
-        refused = _refusals(opened, rows[0], replicas)
-        events = opened.hub.events(about={"node": name}).events
+        replicas = fleet.hub.replicas()
+        refused = _refusals(fleet, rows[0], replicas)
+        events = fleet.hub.events(about={"node": name}).events
         yield reasons.of_device(rows[0], replicas, refused, events)
 
 
 def _refusals(
-    opened: Fleet, row: NodeRow, replicas: tuple[ReplicaRow, ...]
+    fleet: Fleet, row: NodeRow, replicas: tuple[ReplicaRow, ...]
 ) -> dict[str, str]:
-    """Return why what operators signed is not on a device."""
-    opened.sync_trust()
-    opened.fetch("deployment/")
-    opened.warn()
-    views = device_rows.nodes((row,), opened.ledger)
-    deployments = opened.ledger.deployments.values()
+    """Return why each signed workload is not on a device."""
+    fleet.sync_trust()
+    fleet.fetch("deployment/")
+    fleet.warn()
+    views = device_rows.nodes((row,), fleet.ledger)
+    deployments = fleet.ledger.deployments.values()
     return reasons.refusals(views[0], deployments, replicas) if views else {}
 
 
-def _text(found: Reason) -> str:
-    """Return an answer for people: how it stands, what for, and how it came."""
-    said = (found.waits_for, *found.elsewhere)
-    waits = (f"  {each}" for each in said if each)
-    width = max((len(step.by) for step in found.steps), default=0)
+def _text(explanation: Reason) -> str:
+    """Format an explanation: the state, what it waits for, and its history."""
+    notes = (explanation.waits_for, *explanation.elsewhere)
+    waits = (f"  {each}" for each in notes if each)
+    width = max((len(step.by) for step in explanation.steps), default=0)
     steps = (
         f"  {tables.moment(step.at)}  {step.by:{width}}  {step.text}"
-        for step in found.steps
+        for step in explanation.steps
     )
-    lines = (f"{found.subject}: {found.now}", *waits, *steps)
+    lines = (f"{explanation.subject}: {explanation.now}", *waits, *steps)
     return "\n".join(map(plain, lines))

@@ -64,7 +64,7 @@ def test_what_no_device_is_for_is_named():
         world(every="role=sensor", replicas=0, failover="none", seconds=5.0)
     )
     assert story.unmatched == ("shop/web",)
-    assert "shop/web: no device is for it" in playback.told(story)
+    assert "shop/web: no device matches" in playback.told(story)
 
 
 STORY = Story(
@@ -104,9 +104,9 @@ def test_people_read_lines_and_a_table():
     assert told[0] == "    0.000 s  n1      runs      shop/web.1 (term 1)"
     assert told[1].endswith("shop/web.1: taken over in term 2: n1 is dead")
     assert told[-2].split() == [
-        "REPLICA", "AT", "THE", "END", "NO", "ANSWER", "TAKEOVERS", "TWICE",
+        "REPLICA", "FINAL", "NODE", "DOWNTIME", "TAKEOVERS", "RAN", "TWICE",
     ]  # fmt: skip
-    assert "nobody: n2: waiting for the lease" in told[-1]
+    assert "none: n2: waiting for the lease" in told[-1]
     assert "2.5 s + 10.0 s" in told[-1]
     assert told[-1].endswith("0.2 s")
 

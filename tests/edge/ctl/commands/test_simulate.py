@@ -161,7 +161,7 @@ def test_a_rollout_is_not_played(tmp_path):
     words = [str(file), "--for", "5s"]
     found = CliRunner().invoke(simulate, words, catch_exceptions=False)
     assert found.exit_code == 0
-    assert "rollouts are not played" in found.stderr
+    assert "rollouts are not simulated" in found.stderr
     assert "web.3" in found.stdout
 
 
