@@ -1,5 +1,5 @@
-"""Open this to change what an operator can have this device do at once, from afar.
+"""The device's side of remote calls: exec, cp, logs, port-forward and volumes.
 
-`handlers.HANDLERS` is the table: the name of a call → what serves it. All of this but
-`calls` is imported when somebody calls for the first time.
+`handlers.HANDLERS` maps the name of a call to its handler. Everything except `calls` is
+imported when the first call arrives.
 """

@@ -1,4 +1,4 @@
-"""What a handler is given: what was asked, by whom, and about which container."""
+"""The context of a remote call: the request, its signers and its container."""
 
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass, field
@@ -19,13 +19,13 @@ from node.runs.runs import Runs
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Place:
-    """This device, as far as calls reach it."""
+    """The parts of this device that remote call handlers use."""
 
     agent: Agent
     runtime: Runtime
     host: Host
     podman: str
-    """Where Podman's API is: ``unix:///run/podman/podman.sock``."""
+    """The URL of Podman's API: ``unix:///run/podman/podman.sock``."""
     status: Callable[[], Mapping[str, object]]
     """Returns what `edge-node status` shows."""
     traffic: Traffic
@@ -34,107 +34,110 @@ class Place:
     on_volumes_changed: Callable[[], None] = lambda: None
     """Called after a call that may have created or removed a volume."""
     carriers: set[str] = field(default_factory=set)
-    """Containers through which volumes are being copied now."""
+    """Names of the helper containers that are copying volumes now."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RemoteCall:
-    """One command, after it was found to count."""
+    """A remote command that has been verified and authorised."""
 
     name: str
     body: str
     operators: str
-    """Who signed it, for people."""
+    """The names of the operators who signed it, for messages."""
     place: Place
     found: Container | None = None
     reaches: Callable[[Subject], bool] = lambda _: False
-    """Returns whether its signers may know of something."""
+    """Returns whether the signers' scope covers a subject."""
 
     @property
     def container(self) -> Container:
-        """Return the container it is about."""
-        assert self.found is not None  # noqa: S101 - the table says that it needs one
+        """Return the container that the call targets."""
+        assert self.found is not None  # noqa: S101 - set for calls that need one
         return self.found
 
-    def read(self, shape: type[Body]) -> Body:
-        """Return what exactly is asked; raise `WireError` for another shape."""
-        return bodies.read(self.body, shape)
+    def read(self, body_type: type[Body]) -> Body:
+        """Decode the request body; raise `WireError` if it has another type."""
+        return bodies.read(self.body, body_type)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Service:
-    """A row of the table: who serves a call, and what it reaches."""
+    """The handler of one kind of remote call, and how the call is authorised."""
 
     serve: Callable[[RemoteCall, Stream], Awaitable[None]]
     is_of_container: bool = True
-    """Whether the body names a replica, whose container the operator has to reach;
-    what is the device's own takes an operator without a scope."""
+    """Whether the body names a replica, whose container must be in the operator's
+    scope.
+
+    Calls about the device itself need an unscoped operator.
+    """
     is_of_job: bool = False
-    """Whether it names one that may have no container yet."""
+    """Whether the body names a job, which may have no container yet."""
     volume: type[OfVolume] | None = None
-    """The shape of its body, where that names a volume."""
+    """The type of the body, if it names a volume."""
     is_sifted: bool = False
-    """Whether any operator may ask, and is told only what the scope reaches."""
+    """Whether any operator may call, with the result filtered to their scope."""
 
 
-def find(place: Place, slot: str) -> Container:
-    """Return the container of a replica here; the newer copy, if there are two."""
-    here = [each for each in place.agent.here.containers if each.slot == slot]
-    if not here:
-        name = place.agent.device.name
+def find(context: Place, slot: str) -> Container:
+    """Return a replica's container on this device; the newer one if there are two."""
+    matches = [each for each in context.agent.here.containers if each.slot == slot]
+    if not matches:
+        name = context.agent.device.name
         raise ConfigError(f"cannot find {slot} on {name}: it has no container there")
-    return max(here, key=lambda each: (each.is_running, each.version, each.term))
+    return max(matches, key=lambda each: (each.is_running, each.version, each.term))
 
 
-def job(place: Place, slot: str) -> Subject:
-    """Return what was signed for a job that has its place here."""
-    for each in place.agent.replicas():
-        if each.slot == slot:
-            return Subject(deployment=each.deployment, workload=each.workload)
-    name = place.agent.device.name
-    raise ConfigError(f"cannot run {slot} on {name}: it has no place there")
+def job(context: Place, slot: str) -> Subject:
+    """Return the authorisation subject of a job assigned to this device."""
+    for replica in context.agent.replicas():
+        if replica.slot == slot:
+            return Subject(deployment=replica.deployment, workload=replica.workload)
+    name = context.agent.device.name
+    raise ConfigError(f"cannot run {slot} on {name}: it is not assigned there")
 
 
-def subject(place: Place, container: Container) -> Subject | None:
-    """Return what was signed for a container, None where nobody knows any more."""
-    replicas = (*place.agent.replicas(), *place.agent.older())
-    for each in replicas:
-        if container_spec.digest(each, place.host) == container.spec:
-            return Subject(deployment=each.deployment, workload=each.workload)
+def subject(context: Place, container: Container) -> Subject | None:
+    """Return a container's authorisation subject; None if its revision is unknown."""
+    replicas = (*context.agent.replicas(), *context.agent.older())
+    for replica in replicas:
+        if container_spec.digest(replica, context.host) == container.spec:
+            return Subject(deployment=replica.deployment, workload=replica.workload)
     key = (container.deployment, container.version)
-    known = place.agent.revisions.get(key)
-    for workload in known.workloads if known else ():
+    revision = context.agent.revisions.get(key)
+    for workload in revision.workloads if revision else ():
         if workload.name == container.workload:
             return Subject(deployment=container.deployment, workload=workload)
     return None
 
 
-def placed(place: Place) -> tuple[Replica, ...]:
-    """Return what has its place here, also while it lacks its lease."""
-    agent = place.agent
+def placed(context: Place) -> tuple[Replica, ...]:
+    """Return the replicas assigned to this device, including those without a lease."""
+    agent = context.agent
     return (*filter(None, map(agent.replica, agent.places)), *agent.older())
 
 
-def users(place: Place, volume: OfVolume) -> tuple[Replica, ...]:
+def users(context: Place, volume: OfVolume) -> tuple[Replica, ...]:
     """Return the replicas here that mount a volume, whether or not they run."""
     return tuple(
         each
-        for each in placed(place)
+        for each in placed(context)
         if each.deployment == volume.deployment
         and any(one.source == volume.volume for one in each.workload.volumes)
     )
 
 
-def keeper(place: Place, volume: OfVolume) -> Subject:
-    """Return whose a volume is: of its users, the one that is hardest to reach."""
-    workloads = [each.workload for each in users(place, volume)]
+def keeper(context: Place, volume: OfVolume) -> Subject:
+    """Return a volume's authorisation subject: its most privileged user."""
+    workloads = [each.workload for each in users(context, volume)]
     workloads += [
         each.workload
-        for each in placed(place)
+        for each in placed(context)
         if each.deployment == volume.deployment
         and stored_volumes.belongs_to(volume.volume, each.slot)
     ]
-    found = (
+    subjects = (
         Subject(deployment=volume.deployment, workload=e) for e in (None, *workloads)
     )
-    return max(found, key=lambda each: each.has_host_rights)
+    return max(subjects, key=lambda each: each.has_host_rights)

@@ -1,4 +1,4 @@
-"""Always there for calls, and small: the rest is imported when the first one comes."""
+"""The entry point for remote calls; it imports the rest when the first arrives."""
 
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping
@@ -16,15 +16,15 @@ if TYPE_CHECKING:
 
 
 class Uplink(Protocol):
-    """The way to the hub."""
+    """The connection to the hub."""
 
     async def answer(self, frame: bytes) -> bool:
-        """Publish a frame of a call; return whether the broker has it."""
+        """Publish a frame of a call; return whether the broker accepted it."""
 
 
 @dataclass(slots=True, kw_only=True)
 class Calls:
-    """The door for operators' commands."""
+    """Receives operators' remote calls and starts the dispatcher on demand."""
 
     agent: Agent
     runtime: Runtime
@@ -36,33 +36,33 @@ class Calls:
     runs: Callable[[], Runs]
     on_volumes_changed: Callable[[], None] = lambda: None
     clock: Callable[[], float]
-    """Seconds since boot: a wrong date ends no call."""
+    """Seconds since boot, so that a wrong date cannot end a call."""
     _tasks: asyncio.TaskGroup | None = None
-    _switchboard: "Switchboard | None" = None
-    _answer: Callable[[bytes], Awaitable[bool]] | None = None
+    _dispatcher: "Switchboard | None" = None
+    _publish: Callable[[bytes], Awaitable[bool]] | None = None
 
     async def run(self, uplink: Uplink) -> None:
         """Serve calls until cancelled."""
-        self._answer = uplink.answer
+        self._publish = uplink.answer
         async with asyncio.TaskGroup() as tasks:
             self._tasks = tasks
             await asyncio.Event().wait()
 
     def receive(self, payload: bytes) -> None:
-        """Take in a frame that the hub passed on."""
-        if self._tasks is None or self._answer is None:
+        """Handle a frame that the hub forwarded."""
+        if self._tasks is None or self._publish is None:
             return
-        if self._switchboard is None:
-            self._switchboard = self._open(self._tasks, self._answer)
-        self._switchboard.receive(payload)
+        if self._dispatcher is None:
+            self._dispatcher = self._create_dispatcher(self._tasks, self._publish)
+        self._dispatcher.receive(payload)
 
-    def _open(
-        self, tasks: asyncio.TaskGroup, answer: Callable[[bytes], Awaitable[bool]]
+    def _create_dispatcher(
+        self, tasks: asyncio.TaskGroup, publish: Callable[[bytes], Awaitable[bool]]
     ) -> "Switchboard":
         from node.remote.call import Place
         from node.remote.switchboard import Switchboard
 
-        place = Place(
+        context = Place(
             agent=self.agent,
             runtime=self.runtime,
             host=self.host,
@@ -72,4 +72,6 @@ class Calls:
             runs=self.runs,
             on_volumes_changed=self.on_volumes_changed,
         )
-        return Switchboard(place=place, tasks=tasks, publish=answer, clock=self.clock)
+        return Switchboard(
+            place=context, tasks=tasks, publish=publish, clock=self.clock
+        )

@@ -1,9 +1,9 @@
-"""Serves ``cp``: archives out of a container, and into one.
+"""Handles ``cp``: copies tar archives out of and into a container.
 
-Podman reads and writes the files, so a link leads no further than the container. What
-comes in lands in a folder beside its place and moves there once it is whole and on the
-disk: a cut leaves no half file under a name that somebody reads. That takes a shell in
-the container; where there is none, Podman writes to the place itself.
+Podman reads and writes the files, so a symlink cannot lead outside the container. An
+upload goes to a staging folder and is moved into place once it is complete and synced,
+so an interruption leaves no partial file. That needs a shell in the container; without
+one, Podman writes to the target directly.
 """
 
 import os
@@ -30,54 +30,54 @@ CLEAN = 'rm -rf "$1"'
 
 
 async def send(call: RemoteCall, stream: Stream) -> None:
-    """Send a file or folder."""
+    """Send a file or folder from the container to the operator."""
     await pass_on(_files(call), call.read(CopyOut).path, stream)
 
 
 async def pass_on(files: Archives, path: str, stream: Stream) -> None:
-    """Send the archive of what is at a path."""
+    """Send the tar archive of a path."""
     async with aclosing(files.read(path)) as archive:
         async for content in archive:
             await stream.send(content)
 
 
 async def take(call: RemoteCall, stream: Stream) -> None:
-    """Take a file or folder in."""
+    """Receive a file or folder into the container."""
     files = _files(call)
     landing, folder = await files.landing(call.read(CopyIn).path)
     await stream.send(msgspec.json.encode(landing))
-    waiting = posixpath.join(folder, f".tutti-cp-{os.urandom(4).hex()}")
-    if not await _run(call, MAKE, waiting):
+    staging = posixpath.join(folder, f".tutti-cp-{os.urandom(4).hex()}")
+    if not await _run(call, MAKE, staging):
         await files.write(folder, parts(stream))
         return
     try:
-        await files.write(waiting, parts(stream))
-        await _settle(call, waiting, folder)
+        await files.write(staging, parts(stream))
+        await _move_into_place(call, staging, folder)
     except BaseException:
-        await _run(call, CLEAN, waiting)
+        await _run(call, CLEAN, staging)
         raise
 
 
-async def _settle(call: RemoteCall, waiting: str, folder: str) -> None:
-    """Give what came its place, all of it on the disk."""
-    await podman_api.call(os.sync)  # or a name may come before its content
-    if not await _run(call, MOVE, waiting, folder):
+async def _move_into_place(call: RemoteCall, staging: str, folder: str) -> None:
+    """Sync the staged upload to disk, then move it to its target."""
+    await podman_api.call(os.sync)  # or a rename may reach the disk before the content
+    if not await _run(call, MOVE, staging, folder):
         raise RuntimeFailure(f"cannot move what was copied to {folder}")
 
 
 async def parts(stream: Stream) -> AsyncIterator[bytes]:
-    """Yield the archive that the operator sends."""
+    """Yield the chunks of the archive that the operator sends."""
     while (part := await stream.take()) is not None:
         if part:
             yield part
 
 
-async def _run(call: RemoteCall, script: str, *words: str) -> bool:
-    """Run a shell command in the container; return whether it did its work."""
-    command = ("sh", "-c", script, "sh", *words)
-    asked = Execute(slot=call.container.slot, command=command)
+async def _run(call: RemoteCall, script: str, *arguments: str) -> bool:
+    """Run a shell script in the container; return whether it succeeded."""
+    command = ("sh", "-c", script, "sh", *arguments)
+    request = Execute(slot=call.container.slot, command=command)
     try:
-        session = await exec_session.make(call.place.podman, call.container.id, asked)
+        session = await exec_session.make(call.place.podman, call.container.id, request)
         async with aclosing(session):
             reader = await session.start()
             async for _ in session.output(reader):

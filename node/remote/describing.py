@@ -1,6 +1,6 @@
-"""Serves ``describe``: what a bug report needs to know of this device.
+"""Handles ``describe``: reports this device's state for a support bundle.
 
-Of containers it tells how they are, and neither commands nor environments.
+Containers are reported with their state, but without commands or environments.
 """
 
 import asyncio
@@ -18,22 +18,22 @@ from node.remote.call import RemoteCall
 from node.remote.stream import Stream
 
 SHOWN = ("Names", "Image", "State", "ExitCode", "Created", "StartedAt", "ExitedAt")
-"""What is told of a container: with its command or labels, secrets might be."""
+"""The container fields that are reported; commands and labels may hold secrets."""
 PODMAN_WITHIN = 20.0
-"""Seconds; one that hangs may be what the report is about, and the rest is told."""
+"""Seconds; a hung Podman may be the problem, and the rest is still reported."""
 
 
 async def serve(call: RemoteCall, stream: Stream) -> None:
-    """Send the device's status, its newest events, and how Podman is."""
-    asked, place = call.read(Describe), call.place
-    newest = list(islice(reversed(place.agent.journal.events), asked.events))
-    told = {
-        "status": _without_output(place.status()),
-        "podman": await _podman(PodmanApi(place.podman)),
-        "tunnels": await place.traffic.tunnels(),
+    """Send the device's status, its newest events and Podman's state."""
+    request, context = call.read(Describe), call.place
+    newest = list(islice(reversed(context.agent.journal.events), request.events))
+    report = {
+        "status": _without_output(context.status()),
+        "podman": await _podman_state(PodmanApi(context.podman)),
+        "tunnels": await context.traffic.tunnels(),
         "events": newest[::-1],
     }
-    await stream.send(msgspec.json.encode(told))
+    await stream.send(msgspec.json.encode(report))
 
 
 def _without_output(status: Mapping[str, Any]) -> dict[str, Any]:
@@ -42,8 +42,8 @@ def _without_output(status: Mapping[str, Any]) -> dict[str, Any]:
     return {**status, "bad": failures}
 
 
-async def _podman(api: PodmanApi) -> dict[str, object]:
-    """Return what Podman says of itself and of all containers, or why it does not."""
+async def _podman_state(api: PodmanApi) -> dict[str, object]:
+    """Return Podman's info and container list, or the error that prevented it."""
     everything = Call("GET", "/containers/json", {"all": "true"})
     try:
         async with asyncio.timeout(PODMAN_WITHIN):

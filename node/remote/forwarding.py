@@ -1,4 +1,4 @@
-"""Serves ``port-forward``: one connection to a port of a container."""
+"""Handles ``port-forward``: proxies one connection to a port of a container."""
 
 import asyncio
 import os
@@ -15,8 +15,8 @@ CONNECT_WITHIN = 10.0  # seconds
 
 
 async def serve(call: RemoteCall, stream: Stream) -> None:
-    """Pass bytes on until the program in the container closes the connection."""
-    asked, container = call.read(Forward), call.container
+    """Proxy bytes until the program in the container closes the connection."""
+    request, container = call.read(Forward), call.container
     address = await call.place.runtime.address(container.id)
     if signed := subject(call.place, container):
         assert signed.workload is not None  # noqa: S101 - None is for volumes
@@ -27,10 +27,10 @@ async def serve(call: RemoteCall, stream: Stream) -> None:
         raise ConfigError(f"{problem}; {advice}")
     try:
         async with asyncio.timeout(CONNECT_WITHIN):
-            reader, writer = await asyncio.open_connection(address, asked.port)
+            reader, writer = await asyncio.open_connection(address, request.port)
     except OSError as error:  # TimeoutError is one
         why = os.strerror(error.errno) if error.errno else "no answer"
-        problem = f"cannot connect to port {asked.port} of {container.slot}: {why}"
+        problem = f"cannot connect to port {request.port} of {container.slot}: {why}"
         advice = "the program has to listen on all addresses, not on 127.0.0.1"
         raise ConfigError(f"{problem}; {advice}") from error
     try:
@@ -43,7 +43,7 @@ async def serve(call: RemoteCall, stream: Stream) -> None:
 
 
 async def _write(writer: asyncio.StreamWriter, stream: Stream) -> None:
-    with suppress(ConnectionError):  # the other direction says so, too
+    with suppress(ConnectionError):  # the reading side notices it too
         while (piece := await stream.take()) is not None:
             writer.write(piece)
             await writer.drain()

@@ -1,8 +1,8 @@
-"""Which calls this device serves, and who serves them.
+"""The table of remote calls that this device serves, with their handlers.
 
-A new one is a row here, a shape in `edge.remote.bodies` and a function with two
-parameters: what was asked, and a stream that sends and takes bytes. What it raises as
-`EdgeError` is what the operator reads.
+A new call needs an entry here, a body type in `edge.remote.bodies` and a handler that
+takes the call and a byte stream. An `EdgeError` that it raises is shown to the
+operator.
 """
 
 from collections.abc import Awaitable, Callable, Mapping
@@ -66,4 +66,4 @@ HANDLERS: Mapping[str, Service] = MappingProxyType(
         "volumes": Service(serve=stock.tell, is_of_container=False, is_sifted=True),
     }
 )
-"""By the name of the call, as operators sign it."""
+"""Call name, as operators sign it → its handler."""

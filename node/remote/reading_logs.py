@@ -1,4 +1,4 @@
-"""Serves ``log`` and ``logs``: what containers wrote, and what the device decided."""
+"""Handles ``log`` and ``logs``: streams container logs and device events."""
 
 from edge.remote.bodies import ReadLog, ReadLogs
 from node.logs import reading
@@ -8,7 +8,7 @@ from node.remote.stream import Stream
 
 
 async def serve_one(call: RemoteCall, stream: Stream) -> None:
-    """Send the log of one replica, also of containers that take its place."""
+    """Send one replica's log, including that of containers that replace it."""
     await _serve(call, call.read(ReadLog), stream)
 
 
@@ -17,7 +17,7 @@ async def serve_all(call: RemoteCall, stream: Stream) -> None:
     await _serve(call, call.read(ReadLogs), stream)
 
 
-async def _serve(call: RemoteCall, asked: ReadLogs, stream: Stream) -> None:
+async def _serve(call: RemoteCall, request: ReadLogs, stream: Stream) -> None:
     agent = call.place.agent
     shelf = Shelf(
         containers=lambda: agent.here.containers,
@@ -25,4 +25,4 @@ async def _serve(call: RemoteCall, asked: ReadLogs, stream: Stream) -> None:
         store=await call.place.runtime.store(),
         folders=call.place.host.logs,
     )
-    await reading.serve(asked, shelf, agent.device.clock, stream.send)
+    await reading.serve(request, shelf, agent.device.clock, stream.send)

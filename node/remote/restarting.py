@@ -1,7 +1,8 @@
-"""Serves ``restart``: stops a container, and waits until the daemon started it again.
+"""Handles ``restart``: stops a container and waits for the daemon to start it.
 
-The work of this device notices the end and starts the container, as after any other:
-with its lease, its secrets and its neighbours' leave. So a restart is nothing new.
+The reconcile loop notices the exit and starts the container as after any other, with
+its lease, its secrets and its neighbours' permit. So a restart needs no logic of its
+own.
 """
 
 import asyncio
@@ -15,31 +16,31 @@ from node.remote.stream import Stream
 
 LOOK_EVERY = 0.05
 RUNS_WITHIN = 60.0
-"""Seconds until an operator is told that it does not come back."""
+"""Seconds until the restart is reported as failed."""
 
 
 async def serve(call: RemoteCall, _stream: Stream) -> None:
-    """Restart one container; one that stopped already is only waited for."""
+    """Restart one container; if it has already stopped, only wait for it."""
     call.read(Restart)
-    before, place = call.container, call.place
-    trouble = await _stop(call) if before.is_running else ""
+    before, context = call.container, call.place
+    stop_error = await _stop(call) if before.is_running else ""
     try:
         async with asyncio.timeout(RUNS_WITHIN):
             while True:
-                if _runs_again(place, before):
+                if _has_restarted(context, before):
                     return
                 await asyncio.sleep(LOOK_EVERY)
     except TimeoutError as error:
-        why = trouble or _state(place, before)
-        problem = f"cannot say that {before.slot} runs again: {why}"
+        why = stop_error or _state(context, before)
+        problem = f"cannot confirm that {before.slot} restarted: {why}"
         raise RuntimeFailure(problem) from error
 
 
 async def _stop(call: RemoteCall) -> str:
-    """Stop the container; return what Podman complained of.
+    """Stop the container; return Podman's error, or "".
 
-    It does when the container was started again before it had cleaned up: then all is
-    as it should be.
+    Podman reports one if the container is restarted before its cleanup ends, which is
+    harmless.
     """
     container, reason = call.container, f"restarted by {call.operators}"
     stop = Stop(slot=container.slot, container=container.id, reason=reason)
@@ -49,22 +50,22 @@ async def _stop(call: RemoteCall) -> str:
         await call.place.runtime.perform(stop)
     except RuntimeFailure as error:
         return str(error)
-    finally:  # where it still runs, after all
+    finally:  # in case it is still running
         traffic.welcome(container.id)
     return ""
 
 
-def _runs_again(place: Place, before: Container) -> bool:
+def _has_restarted(context: Place, before: Container) -> bool:
     return any(
         each.slot == before.slot and each.is_running and each.life != before.life
-        for each in place.agent.here.containers
+        for each in context.agent.here.containers
     )
 
 
-def _state(place: Place, before: Container) -> str:
-    """Return what the device says of it by now."""
-    found = (e for e in place.agent.here.statuses if e.slot == before.slot)
-    status = next(found, None)
+def _state(context: Place, before: Container) -> str:
+    """Describe the replica's current state."""
+    statuses = (e for e in context.agent.here.statuses if e.slot == before.slot)
+    status = next(statuses, None)
     if status is None:
         return "it is no longer assigned here"
     return f"it is {status.state}" + (f" ({status.reason})" if status.reason else "")

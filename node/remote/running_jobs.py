@@ -1,4 +1,4 @@
-"""Serves ``run``: a job is started now, with the operator at its output."""
+"""Handles ``run``: starts a job now and streams its output to the operator."""
 
 import asyncio
 from collections.abc import Iterator
@@ -19,48 +19,48 @@ from node.runs.record import Past
 
 LOOK_EVERY = 0.1
 FAILED = 1
-"""The exit code of a job that ended without one: it was cut, or ran too long."""
+"""The exit code of a run that has none: it was interrupted or timed out."""
 
 
 async def serve(call: RemoteCall, stream: Stream) -> None:
-    """Have it run, pass on what it writes, and say its exit code last.
+    """Start a run, stream its output, and send its exit code last.
 
-    Who hangs up ends nothing: a run that was begun goes on.
+    The run continues if the operator disconnects.
     """
-    asked, runs = call.read(RunJob), call.place.runs()
-    slot, message = Slot(asked.slot), None
-    if asked.has_message:
+    request, runs = call.read(RunJob), call.place.runs()
+    slot, message = Slot(request.slot), None
+    if request.has_message:
         message = Message(topic="", payload=await _payload(stream))
-    elif asked.again:
-        message = runs.message_of(slot, asked.again)
+    elif request.again:
+        message = runs.message_of(slot, request.again)
     name = runs.call(slot, message)
     await stream.send(terminal.ERRORS + f"{name}\n".encode())
     output = _Output(call, name, await call.place.runtime.store())
     try:
         while (run := runs.run(slot, name)) is not None:
-            is_over = not run.is_open  # what it wrote until then is still read
+            is_over = not run.is_open  # its remaining output is still read
             for piece in output.read():
                 await stream.send(piece)
             if is_over:
-                await _say_end(run, stream)
+                await _send_exit_code(run, stream)
                 return
             await asyncio.sleep(LOOK_EVERY)
-        raise RuntimeFailure(f"{name} was given up before it began")
+        raise RuntimeFailure(f"{name} was cancelled before it started")
     finally:
         output.close()
 
 
 async def _payload(stream: Stream) -> bytes:
-    """Return what the operator sends, to its end."""
+    """Read the operator's whole input."""
     content = b""
     while (piece := await stream.take()) is not None:
         content += piece
         if len(content) > MESSAGE_MAX:
-            raise RuntimeFailure(f"cannot take more than {MESSAGE_MAX} bytes")
+            raise RuntimeFailure(f"cannot accept more than {MESSAGE_MAX} bytes")
     return content
 
 
-async def _say_end(run: Past, stream: Stream) -> None:
+async def _send_exit_code(run: Past, stream: Stream) -> None:
     is_done = run.state == "done"
     if not is_done:
         await stream.send(terminal.ERRORS + f"{run.state}: {run.reason}\n".encode())
@@ -69,16 +69,16 @@ async def _say_end(run: Past, stream: Stream) -> None:
 
 
 class _Output:
-    """What all attempts of one run write: their containers share a log."""
+    """The output of all attempts of one run, whose containers share a log."""
 
     def __init__(self, call: RemoteCall, run: str, store: Path) -> None:
-        self._place, self._store = call.place, store
+        self._context, self._store = call.place, store
         self._run = run
-        self._began = call.place.agent.device.clock()
+        self._started_at = call.place.agent.device.clock()
         self._log: Log | None = None
 
     def read(self) -> Iterator[bytes]:
-        """Yield what was written since the last look."""
+        """Yield the output written since the last read."""
         if self._log is None:
             self._log = self._find()
         if self._log is None:
@@ -91,13 +91,13 @@ class _Output:
                     yield from _pieces(record)
 
     def close(self) -> None:
-        """Let go of the files."""
+        """Close the log files."""
         if self._log is not None:
             self._log.close()
 
     def _find(self) -> Log | None:
-        """Return the log, from where this run begins, None before there is one."""
-        agent, host = self._place.agent, self._place.host
+        """Open the log at the start of this run; None if it does not exist yet."""
+        agent, host = self._context.agent, self._context.host
         own = [
             each
             for each in agent.here.containers
@@ -111,7 +111,7 @@ class _Output:
         )
         for source in shelf.find(own[0].slot) if own else ():
             log = source.open()
-            log.skip_before(int(self._began * BILLION))
+            log.skip_before(int(self._started_at * BILLION))
             return log
         return None
 

@@ -1,4 +1,4 @@
-"""The device's end of a call's stream: pieces of bytes, both ways, as there is room."""
+"""The device's end of a remote call: a two-way byte stream with flow control."""
 
 import asyncio
 from collections import deque
@@ -10,12 +10,12 @@ from edge.remote import line
 from edge.remote.line import End, Line, Piece
 
 Publish = Callable[[bytes], Awaitable[bool]]
-"""Hands a sealed part to the hub; returns whether it got there."""
+"""Sends an encrypted frame to the hub; returns whether it arrived."""
 
 
 @asynccontextmanager
 async def beside(work: Coroutine[object, object, None]) -> AsyncIterator[None]:
-    """Let something go on while a block lasts; what either raises comes as it is."""
+    """Run a coroutine during a block; an error from either is raised unwrapped."""
     try:
         async with asyncio.TaskGroup() as tasks:
             task = tasks.create_task(work)
@@ -26,25 +26,27 @@ async def beside(work: Coroutine[object, object, None]) -> AsyncIterator[None]:
 
 
 class Stream:
-    """What a handler talks through."""
+    """The byte stream through which a handler talks to the operator."""
 
     def __init__(self, sealed: Line, publish: Publish) -> None:
-        """Send through ``publish`` what ``sealed`` made of it."""
+        """Encrypt with ``sealed`` and send through ``publish``."""
         self._line = sealed
         self._publish = publish
         self._pieces: deque[bytes | None] = deque()
         self._arrived = asyncio.Event()
-        self._roomy = asyncio.Event()
-        self._turn = asyncio.Lock()  # parts are numbered: they leave in that order
+        self._has_credit = asyncio.Event()
+        self._send_lock = (
+            asyncio.Lock()
+        )  # frames are numbered and must be sent in order
 
     async def send(self, content: bytes) -> None:
-        """Send bytes, once there is room for them; at most `line.PIECE_MAX` in a piece.
+        """Send bytes as flow control allows, in chunks of at most `line.PIECE_MAX`.
 
-        Raises `Unreachable` when the hub cannot be reached: then the call is over.
+        Raises `Unreachable` if the hub cannot be reached, which ends the call.
         """
         for piece in line.pieces(content):
-            while not await self._try(piece):
-                await self._roomy.wait()
+            while not await self._try_send(piece):
+                await self._has_credit.wait()
 
     async def take(self) -> bytes | None:
         """Return the next piece from the operator, None when no more will come."""
@@ -55,44 +57,44 @@ class Stream:
         if piece is None:
             return None
         self._pieces.popleft()
-        async with self._turn:
-            if told := self._line.taken(piece):
-                await self._leave(told)
+        async with self._send_lock:
+            if credit := self._line.taken(piece):
+                await self._send_frame(credit)
         return piece
 
-    async def end(self, how: End) -> None:
-        """Say how it ended; nothing can be sent afterwards."""
-        async with self._turn:
-            await self._leave(self._line.end(how))
+    async def end(self, result: End) -> None:
+        """Send the result of the call; nothing can be sent afterwards."""
+        async with self._send_lock:
+            await self._send_frame(self._line.end(result))
 
     def hear(self, part: bytes) -> End | None:
-        """Take in a sealed part; return the end, if that is what it says.
+        """Handle an encrypted frame; return it if it ends the call.
 
-        Raises `WireError` for what breaks the call.
+        Raises `WireError` for a frame that breaks the call.
         """
-        heard = self._line.hear(part)
-        match heard:
+        message = self._line.hear(part)
+        match message:
             case Piece(content):
                 self._pieces.append(content)
             case line.Finish():
                 self._pieces.append(None)
             case line.Credit():
-                self._roomy.set()
+                self._has_credit.set()
             case End():
-                return heard
+                return message
             case None:
                 pass
         self._arrived.set()
         return None
 
-    async def _try(self, piece: bytes) -> bool:
-        async with self._turn:
+    async def _try_send(self, piece: bytes) -> bool:
+        async with self._send_lock:
             if not self._line.can_send(piece):
-                self._roomy.clear()
+                self._has_credit.clear()
                 return False
-            await self._leave(self._line.piece(piece))
+            await self._send_frame(self._line.piece(piece))
             return True
 
-    async def _leave(self, part: bytes) -> None:
+    async def _send_frame(self, part: bytes) -> None:
         if not await self._publish(part):
-            raise Unreachable("cannot go on with a call: the hub cannot be reached")
+            raise Unreachable("cannot continue the call: the hub is unreachable")

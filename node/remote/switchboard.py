@@ -1,8 +1,8 @@
-"""Answers greetings, checks commands, and has each served by a task of its own.
+"""Dispatches remote calls: handshake, authorisation, and one task for each call.
 
-A greeting is answered to anybody: it costs a signature, so there is a rate, and a table
-with an end. What follows counts only if operators signed it for this very call; a
-command that comes again finds its key gone.
+Anyone gets an answer to a handshake. That costs a signature, so handshakes are
+rate-limited and their table is bounded. A command is valid only if operators signed it
+for this very call; a replay fails because the call's key is gone.
 """
 
 import asyncio
@@ -25,27 +25,27 @@ from node.remote.handlers import HANDLERS
 from node.remote.stream import Stream
 
 GREETINGS = Rate(burst=64.0, per_second=8.0)
-"""A page through `edgectl port-forward` makes a dozen at once."""
+"""Loading a page through `edgectl port-forward` opens a dozen calls at once."""
 WAITING_MAX = 64
-"""Greetings without their command, the newest; others have to begin anew."""
+"""Handshakes kept while they await a command; older ones must start again."""
 GOOD_FOR = 120.0
-"""Seconds in which a command has to follow: a person may have to unlock a key."""
+"""Seconds for the command to follow; the operator may have to unlock a key."""
 CALLS_MAX = 32
-HUNG_UP = "cannot go on: the call was ended"
+HUNG_UP = "cannot continue: the call was ended"
 GOODBYE_WITHIN, LEFT_WITHIN = 60.0, 1.0
-"""Seconds to say how a call ended; a daemon that ends does not wait for its calls."""
+"""Seconds to send a call's result; short when cancelled, so shutdown is not held up."""
 SILENT_FOR = 150.0
-"""Seconds without a word of the operator's program, which speaks each minute."""
+"""Seconds without a frame from edgectl, which sends a keepalive every minute."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Greeted:
-    """A call that has keys and no command yet."""
+    """A call that has finished its handshake and awaits its command."""
 
     operator: str
-    """The operator's fresh key."""
+    """The operator's ephemeral public key."""
     mine: str
-    """Ours, which the command quotes."""
+    """This device's ephemeral public key, which the command must quote."""
     line: Line
     ends_at: float
 
@@ -61,7 +61,7 @@ class Open:
 
 @dataclass(slots=True, kw_only=True)
 class Switchboard:
-    """All calls of this device."""
+    """Tracks and serves all remote calls to this device."""
 
     place: Place
     tasks: asyncio.TaskGroup
@@ -70,61 +70,61 @@ class Switchboard:
     greeted: dict[bytes, Greeted] = field(default_factory=dict)
     open: dict[bytes, Open] = field(default_factory=dict)
     ended: deque[bytes] = field(default_factory=lambda: deque(maxlen=WAITING_MAX))
-    """Calls whose operators were told the end: late words of theirs mean nothing."""
+    """Calls whose result has been sent; late frames for them are ignored."""
     _rate: Bucket = field(default_factory=lambda: Bucket(GREETINGS))
 
     def receive(self, payload: bytes) -> None:
-        """Take in a frame; what makes no sense is counted and changes nothing."""
+        """Handle a frame; an invalid one is counted and otherwise ignored."""
         try:
             frame = frames.decode(payload)
             if frame.kind == frames.GREETING:
-                self._greet(frame)
+                self._handshake(frame)
             elif frame.call in self.open:
-                self._pass_on(frame)
+                self._forward_frame(frame)
             elif frame.call in self.greeted:
-                self._begin(frame)
+                self._start_call(frame)
             elif frame.call not in self.ended:
-                self._disown(frame.call)
+                self._send_unknown(frame.call)
         except (WireError, TrustError) as error:
             self.place.agent.intake.refusals[f"call: {_reason(error)}"] += 1
 
-    def _greet(self, frame: Frame) -> None:
+    def _handshake(self, frame: Frame) -> None:
         now = self.clock()
         if frame.call in self.greeted or frame.call in self.open:
             return
         if not self._rate.take(now):
-            raise TrustError("too-many", "cannot answer so many greetings")
+            raise TrustError("too-many", "cannot answer so many handshakes")
         operator = greeting.greeted(frame.content)
-        fresh = FreshKey(os.urandom(greeting.KEY_BYTES))
+        ephemeral = FreshKey(os.urandom(greeting.KEY_BYTES))
         signer = self.place.agent.device.identity.sign
-        content = greeting.introduce(frame.call, operator, fresh, signer)
+        content = greeting.introduce(frame.call, operator, ephemeral, signer)
         while len(self.greeted) >= WAITING_MAX:
             del self.greeted[next(iter(self.greeted))]
         self.greeted[frame.call] = Greeted(
             operator=operator,
-            mine=fresh.public,
-            line=Line(key=fresh.agree(operator), is_device=True),
+            mine=ephemeral.public,
+            line=Line(key=ephemeral.agree(operator), is_device=True),
             ends_at=now + GOOD_FOR,
         )
         answer = Frame(call=frame.call, kind=frames.INTRODUCTION, content=content)
         self.tasks.create_task(self._send(answer))
 
-    def _disown(self, call: bytes) -> None:
-        """Say that a call is unknown here: its operator would wait for ever."""
+    def _send_unknown(self, call: bytes) -> None:
+        """Reply that a call is unknown, or its operator would wait forever."""
         if self._rate.take(self.clock()):
             answer = Frame(call=call, kind=frames.UNKNOWN, content=b"")
             self.tasks.create_task(self._send(answer))
 
-    def _begin(self, frame: Frame) -> None:
-        """Check the command that a call begins with, and have it served."""
-        greeted = self.greeted[frame.call]
-        if self.clock() > greeted.ends_at:
+    def _start_call(self, frame: Frame) -> None:
+        """Decrypt a call's first frame, the command, and start its task."""
+        pending = self.greeted[frame.call]
+        if self.clock() > pending.ends_at:
             del self.greeted[frame.call]
-            raise TrustError("expired", "cannot obey: it took too long")
+            raise TrustError("expired", "cannot run the command: its handshake expired")
         try:
-            data = greeted.line.open(frame.content)  # others' words leave it waiting
+            data = pending.line.open(frame.content)  # a forged frame leaves it pending
         except WireError:
-            self._disown(frame.call)  # or its command was lost
+            self._send_unknown(frame.call)  # or its command was lost
             raise
         if data is None:
             return
@@ -135,111 +135,114 @@ class Switchboard:
                 Frame(call=frame.call, kind=frames.SEALED, content=part)
             )
 
-        opened = Open(stream=Stream(greeted.line, publish), heard_at=self.clock())
+        active = Open(stream=Stream(pending.line, publish), heard_at=self.clock())
         is_full = len(self.open) >= CALLS_MAX
-        self.open[frame.call] = opened
-        work = self._run(frame.call, opened, greeted, b"" if is_full else data)
-        opened.task = self.tasks.create_task(work)
+        self.open[frame.call] = active
+        work = self._run(frame.call, active, pending, b"" if is_full else data)
+        active.task = self.tasks.create_task(work)
 
-    def _pass_on(self, frame: Frame) -> None:
-        opened = self.open[frame.call]
-        opened.heard_at = self.clock()
+    def _forward_frame(self, frame: Frame) -> None:
+        active = self.open[frame.call]
+        active.heard_at = self.clock()
         try:
-            is_over = opened.stream.hear(frame.content) is not None
+            is_over = active.stream.hear(frame.content) is not None
         except WireError:
             is_over = True
-        if is_over and opened.task is not None:
-            opened.task.cancel()
+        if is_over and active.task is not None:
+            active.task.cancel()
 
     async def _run(
-        self, number: bytes, opened: Open, greeted: Greeted, data: bytes
+        self, call_id: bytes, active: Open, pending: Greeted, data: bytes
     ) -> None:
-        """Serve one call and say how it ended, whatever happens to it."""
+        """Serve one call and always send its result."""
         try:
             async with asyncio.TaskGroup() as group:
-                watching = group.create_task(self._watch(opened))
-                how = await self._outcome(opened.stream, greeted, data)
-                watching.cancel()
-            await self._part(number, how, GOODBYE_WITHIN)
+                watchdog = group.create_task(self._cancel_when_idle(active))
+                result = await self._outcome(active.stream, pending, data)
+                watchdog.cancel()
+            await self._send_result(call_id, result, GOODBYE_WITHIN)
         except asyncio.CancelledError:
-            how = End(reason="ended", problem=HUNG_UP)
-            await self._part(number, how, LEFT_WITHIN)
+            result = End(reason="ended", problem=HUNG_UP)
+            await self._send_result(call_id, result, LEFT_WITHIN)
             raise
         finally:
-            del self.open[number]
+            del self.open[call_id]
 
-    async def _watch(self, opened: Open) -> None:
-        """End a call whose operator's program is gone without a word."""
+    async def _cancel_when_idle(self, active: Open) -> None:
+        """Cancel a call whose client has disappeared."""
         while True:
-            left = opened.heard_at + SILENT_FOR - self.clock()
-            if left <= 0 and opened.task is not None:
-                opened.task.cancel()
+            left = active.heard_at + SILENT_FOR - self.clock()
+            if left <= 0 and active.task is not None:
+                active.task.cancel()
                 return
             await asyncio.sleep(left)
 
-    async def _outcome(self, stream: Stream, greeted: Greeted, data: bytes) -> End:
+    async def _outcome(self, stream: Stream, pending: Greeted, data: bytes) -> End:
         if not data:
-            problem = f"cannot serve more than {CALLS_MAX} calls at once; end some"
+            problem = f"cannot serve more than {CALLS_MAX} calls at once; close some"
             return End(reason="busy", problem=problem)
         try:
             allowed = permission.read(
                 data,
                 self.place.agent.ledger,
                 self.place.agent.device.clock(),
-                nonce=greeted.mine,
-                key=greeted.operator,
+                nonce=pending.mine,
+                key=pending.operator,
             )
-            service, call = self._find(allowed)
-            await service.serve(call, stream)
+            handler, call = self._authorise(allowed)
+            await handler.serve(call, stream)
         except (EdgeError, OSError) as error:
             return End(reason=_reason(error), problem=str(error))
         except Exception as error:  # noqa: BLE001 - one call must not end the daemon
             self.place.agent.tell("failed", "call", f"{type(error).__name__}: {error}")
-            problem = f"cannot go on: a defect of edge-node ({type(error).__name__})"
+            problem = f"cannot continue: a bug in edge-node ({type(error).__name__})"
             return End(reason="defect", problem=problem)
         return End()
 
-    def _find(self, allowed: Permission) -> tuple[Service, RemoteCall]:
-        """Return who serves a command, once its signers may have it done here."""
-        command, place = allowed.command, self.place
-        service = HANDLERS.get(command.call)
-        if service is None:
+    def _authorise(self, allowed: Permission) -> tuple[Service, RemoteCall]:
+        """Check the signers' scope, log the call, and return it with its handler."""
+        command, context = allowed.command, self.place
+        handler = HANDLERS.get(command.call)
+        if handler is None:
             problem = f"cannot {command.call[:32]}: this device's edge-node is too old"
             raise ConfigError(problem)
-        found = target = None
-        if service.is_of_container:
-            found = calls.find(place, bodies.slot_of(command.body))
-            target = calls.subject(place, found)
-        elif service.is_of_job:
-            target = calls.job(place, bodies.slot_of(command.body))
-        what, deed = found.slot if found else place.agent.device.name, command.call
-        if service.volume:
-            volume = bodies.read(command.body, service.volume)
-            target, deed = calls.keeper(place, volume), f"{deed} ({volume.title})"
+        container = target = None
+        if handler.is_of_container:
+            container = calls.find(context, bodies.slot_of(command.body))
+            target = calls.subject(context, container)
+        elif handler.is_of_job:
+            target = calls.job(context, bodies.slot_of(command.body))
+        what, action = (
+            container.slot if container else context.agent.device.name,
+            command.call,
+        )
+        if handler.volume:
+            volume = bodies.read(command.body, handler.volume)
+            target, action = calls.keeper(context, volume), f"{action} ({volume.title})"
         try:
-            if not service.is_sifted:
+            if not handler.is_sifted:
                 permission.demand(allowed, target)
         except TrustError as error:
-            text = f"refused {deed} of {allowed.operators}: {error}"
-            place.agent.tell("refused", what, text)
+            text = f"refused {action} of {allowed.operators}: {error}"
+            context.agent.tell("refused", what, text)
             raise
-        text = f"{deed}, signed by {allowed.operators}"
-        place.agent.tell("called", what, text, operator=allowed.operators)
+        text = f"{action}, signed by {allowed.operators}"
+        context.agent.tell("called", what, text, operator=allowed.operators)
         call = RemoteCall(
             name=command.call,
             body=command.body,
             operators=allowed.operators,
-            place=place,
-            found=found,
+            place=context,
+            found=container,
             reaches=lambda subject: permission.reaches(allowed, subject),
         )
-        return service, call
+        return handler, call
 
-    async def _part(self, number: bytes, how: End, within: float) -> None:
-        with suppress(EdgeError, TimeoutError):  # nobody is there to hear it
-            async with asyncio.timeout(within):
-                await self.open[number].stream.end(how)
-                self.ended.append(number)
+    async def _send_result(self, call_id: bytes, result: End, seconds: float) -> None:
+        with suppress(EdgeError, TimeoutError):  # the operator is gone
+            async with asyncio.timeout(seconds):
+                await self.open[call_id].stream.end(result)
+                self.ended.append(call_id)
 
     async def _send(self, frame: Frame) -> bool:
         return await self.publish(frames.encode(frame))

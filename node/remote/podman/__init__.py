@@ -1,1 +1,1 @@
-"""Open this to change how commands and archives reach containers through Podman."""
+"""Podman API calls for exec sessions and file archives of containers."""

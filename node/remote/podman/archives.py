@@ -14,7 +14,7 @@ from node.containers.podman_api import NOT_FOUND
 from node.remote.podman import podman_stream
 from node.remote.podman.podman_stream import CHUNK, PodmanRequest, PodmanStream
 
-FOLDER_MODE = 1 << 31  # of Go's file modes
+FOLDER_MODE = 1 << 31  # the directory bit of Go's file modes
 STAT = "x-docker-container-path-stat"
 
 
@@ -23,28 +23,30 @@ class _Stat(msgspec.Struct):
 
 
 class Archives(msgspec.Struct, frozen=True):
-    """One container, or one folder of it."""
+    """Reads and writes the files of a container, or of one folder in it, as tar."""
 
     podman: str
     container: str
     title: str
-    """What people call it."""
+    """The name used in error messages."""
     root: str = ""
-    """The folder at which paths begin."""
+    """The folder that paths are relative to."""
 
     async def read(self, path: str) -> AsyncGenerator[bytes, None]:
         """Yield the archive of a file or folder."""
-        with closing(await self._ask("GET", path)) as found:
-            if await found.answer(f"read {path}") == NOT_FOUND:
+        with closing(await self._request("GET", path)) as response:
+            if await response.answer(f"read {path}") == NOT_FOUND:
                 raise self._missing(path)
-            while content := await found.reader.read(CHUNK):
+            while content := await response.reader.read(CHUNK):
                 yield content
 
     async def write(self, folder: str, parts: AsyncIterator[bytes]) -> int:
-        """Hand an archive on as it comes; return its bytes if it came to its end."""
+        """Stream an archive into a folder; return the number of bytes sent."""
         size = 0
-        with closing(await self._ask("PUT", folder)) as target:
-            with suppress(ConnectionError):  # it says why it did not take the rest
+        with closing(await self._request("PUT", folder)) as target:
+            with suppress(
+                ConnectionError
+            ):  # Podman's response explains why it stopped reading
                 async for part in parts:
                     size += len(part)
                     await target.send(part)
@@ -54,7 +56,7 @@ class Archives(msgspec.Struct, frozen=True):
         return size
 
     async def landing(self, path: str) -> tuple[Landing, str]:
-        """Return what is at a path, and the folder that a copy to it comes into."""
+        """Return whether a path is a folder, and the folder to extract a copy into."""
         if await self._is_folder(path):
             return Landing(is_folder=True), path
         folder = posixpath.dirname(path.rstrip("/")) or "/"
@@ -63,20 +65,20 @@ class Archives(msgspec.Struct, frozen=True):
         return Landing(), folder
 
     async def _is_folder(self, path: str) -> bool:
-        with closing(await self._ask("HEAD", path)) as found:
-            if await found.answer(f"look at {path}") == NOT_FOUND:
+        with closing(await self._request("HEAD", path)) as response:
+            if await response.answer(f"look at {path}") == NOT_FOUND:
                 return False
         try:
-            said = base64.urlsafe_b64decode(found.headers.get(STAT, ""))
-            return bool(msgspec.json.decode(said, type=_Stat).mode & FOLDER_MODE)
+            stat = base64.urlsafe_b64decode(response.headers.get(STAT, ""))
+            return bool(msgspec.json.decode(stat, type=_Stat).mode & FOLDER_MODE)
         except (binascii.Error, msgspec.MsgspecError) as error:
-            raise WireError(f"cannot tell what {path} is") from error
+            raise WireError(f"cannot determine the file type of {path}") from error
 
-    async def _ask(self, verb: str, path: str) -> PodmanStream:
+    async def _request(self, verb: str, path: str) -> PodmanStream:
         if self.root:  # ".." ends at the root
             path = posixpath.normpath(self.root + posixpath.normpath(path))
-        place = f"/containers/{self.container}/archive"
-        request = PodmanRequest(verb=verb, path=place, query={"path": path})
+        endpoint = f"/containers/{self.container}/archive"
+        request = PodmanRequest(verb=verb, path=endpoint, query={"path": path})
         return await podman_stream.ask(self.podman, request)
 
     def _missing(self, path: str) -> ConfigError:

@@ -1,7 +1,7 @@
-"""One command in a container, through Podman's API: started, fed, resized, ended.
+"""A Podman exec session: starts a command, writes its input, resizes and ends it.
 
-Podman turns the connection of ``start`` into the streams of the program. Without a
-terminal each part of its output has eight bytes in front: the stream, and a length.
+Podman upgrades the ``start`` connection to the program's streams. Without a terminal,
+each chunk of output has an eight-byte header with the stream and the length.
 """
 
 import asyncio
@@ -19,28 +19,28 @@ from node.remote.podman import podman_stream
 from node.remote.podman.podman_stream import PodmanRequest, PodmanStream
 
 UNTYPED = ",".join(["ctrl-_"] * 16)
-"""Keys that would detach: Podman's own, Ctrl-P Ctrl-Q, are typed in every shell."""
+"""An unlikely sequence: Podman's default, Ctrl-P Ctrl-Q, is used in every shell."""
 FRAME = 8
 CODE_AGAIN = 0.02
 CODE_WITHIN = 5.0
-"""Seconds Podman may take to write down how a command ended."""
+"""Seconds that Podman may take to record a command's exit code."""
 RESIZES_MAX = 1000
-"""Tries: a busy Podman takes a while to write down that a command runs."""
+"""A busy Podman takes a while to record that a command is running."""
 
 
 class ExecSession:
-    """A command that was made and can be started."""
+    """A command that has been created in a container and can be started."""
 
-    def __init__(self, podman: str, name: str, asked: Execute) -> None:
-        """``name`` is what Podman calls the session."""
+    def __init__(self, podman: str, name: str, request: Execute) -> None:
+        """``name`` is Podman's id of the session."""
         self._api = PodmanApi(podman)
         self._podman = podman
         self._name = name
-        self._terminal = asked.terminal
+        self._terminal = request.terminal
         self._stream: PodmanStream | None = None
 
     async def start(self) -> asyncio.StreamReader:
-        """Start it and return where its output comes from."""
+        """Start the command and return the reader for its output."""
         body = {"Detach": False, "Tty": self._terminal is not None}
         request = PodmanRequest(
             verb="POST",
@@ -53,7 +53,7 @@ class ExecSession:
         return self._stream.reader
 
     async def output(self, reader: asyncio.StreamReader) -> AsyncIterator[bytes]:
-        """Yield pieces of output, each with the byte that says which stream it is."""
+        """Yield chunks of output, each prefixed with the byte that names its stream."""
         if self._terminal is not None:
             while content := await reader.read(terminal.CONTENT_MAX):
                 yield terminal.OUTPUT + content
@@ -71,23 +71,23 @@ class ExecSession:
                     yield (kind or terminal.OUTPUT) + content
 
     async def write(self, content: bytes) -> None:
-        """Give it input."""
+        """Write to the command's stdin."""
         assert self._stream is not None  # noqa: S101 - it was started
         with suppress(ConnectionError):  # it may end without having read all
             self._stream.writer.write(content)
             await self._stream.writer.drain()
 
     def finish(self) -> None:
-        """End its input."""
         assert self._stream is not None  # noqa: S101 - it was started
         with suppress(OSError):
             self._stream.writer.write_eof()
 
     async def resize(self, size: Size) -> None:
-        """Tell it how large the terminal is now.
+        """Set the size of the command's terminal.
 
-        Podman refuses until it has written down that the command runs. Each request is
-        waited for: one that was given up would still be done, after a newer one.
+        Podman rejects this until it has recorded that the command is running. Each
+        request is awaited, because an abandoned one could still be applied after a
+        newer one.
         """
         query = {"h": str(size.rows), "w": str(size.columns)}
         for _ in range(RESIZES_MAX):
@@ -97,28 +97,28 @@ class ExecSession:
             await asyncio.sleep(CODE_AGAIN)
 
     async def exit_code(self) -> int:
-        """Return how it ended; raise where Podman forgot, which it soon does."""
+        """Return the exit code; raise once Podman has dropped the session (soon)."""
         async with asyncio.timeout(CODE_WITHIN):
             while True:
-                shown = await self._shown()
-                if not shown["Running"]:
-                    return int(shown["ExitCode"])
+                state = await self._inspect()
+                if not state["Running"]:
+                    return int(state["ExitCode"])
                 await asyncio.sleep(CODE_AGAIN)
 
     async def aclose(self) -> None:
-        """End it if it still runs, as a terminal does that is closed."""
+        """Send SIGHUP if the command is still running, as a closed terminal does."""
         if self._stream is not None:
             self._stream.close()
         with suppress(RuntimeFailure, Unreachable, TimeoutError, OSError):
             async with asyncio.timeout(CODE_WITHIN):
-                shown = await self._shown()
-                if shown["Running"] and shown.get("Pid"):
-                    os.kill(int(shown["Pid"]), signal.SIGHUP)
+                state = await self._inspect()
+                if state["Running"] and state.get("Pid"):
+                    os.kill(int(state["Pid"]), signal.SIGHUP)
 
-    async def _shown(self) -> Mapping[str, int]:
+    async def _inspect(self) -> Mapping[str, int]:
         answer = await self._call("GET", "json")
-        found: Mapping[str, int] = answer.json()
-        return found
+        state: Mapping[str, int] = answer.json()
+        return state
 
     async def _call(
         self, verb: str, what: str, query: Mapping[str, str] | None = None
@@ -127,17 +127,17 @@ class ExecSession:
         return await podman_api.call(self._api.call, request)
 
 
-async def make(podman: str, container: str, asked: Execute) -> ExecSession:
+async def make(podman: str, container: str, execute: Execute) -> ExecSession:
     """Return a session for a command in a running container."""
     body = {
-        "Cmd": list(asked.command),
-        "AttachStdin": asked.has_input,
+        "Cmd": list(execute.command),
+        "AttachStdin": execute.has_input,
         "AttachStdout": True,
         "AttachStderr": True,
-        "Tty": asked.terminal is not None,
+        "Tty": execute.terminal is not None,
         "DetachKeys": UNTYPED,
-        "Env": [f"TERM={asked.kind}"] if asked.kind else [],
+        "Env": [f"TERM={execute.kind}"] if execute.kind else [],
     }
     request = Call("POST", f"/containers/{container}/exec", body=body)
-    made = await podman_api.call(PodmanApi(podman).call, request)
-    return ExecSession(podman, str(made.json()["Id"]), asked)
+    response = await podman_api.call(PodmanApi(podman).call, request)
+    return ExecSession(podman, str(response.json()["Id"]), execute)

@@ -1,6 +1,6 @@
-"""One request to Podman whose body or answer is a stream: output, or an archive.
+"""Streaming requests to Podman, for command output and archives.
 
-`node.containers.podman_api` reads whole answers, which is right for everything else.
+Everything else uses `node.containers.podman_api`, which reads whole responses.
 """
 
 import asyncio
@@ -21,7 +21,7 @@ HEAD_END = b"\r\n\r\n"
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class PodmanRequest:
-    """What is asked; a ``body`` of None is an archive that follows in parts."""
+    """An HTTP request to Podman; a PUT with ``body`` None streams an archive."""
 
     verb: str
     path: str
@@ -30,8 +30,8 @@ class PodmanRequest:
     body: object = None
 
 
-class _ToTheEnd(asyncio.StreamReader):
-    """Gives out what came before a connection was reset: a program may end early."""
+class _ResetTolerantReader(asyncio.StreamReader):
+    """Treats a connection reset as end of file, since a program may exit early."""
 
     def set_exception(self, exc: Exception) -> None:
         if isinstance(exc, ConnectionError):
@@ -41,37 +41,37 @@ class _ToTheEnd(asyncio.StreamReader):
 
 
 class PodmanStream:
-    """A connection whose answer is read as it comes."""
+    """A connection to Podman whose response is read incrementally."""
 
     def __init__(
         self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
     ) -> None:
-        """Take over a connection that was opened."""
+        """Wrap an open connection."""
         self.reader = reader
         self.writer = writer
         self.headers: Mapping[str, str] = {}
 
-    async def answer(self, what: str) -> int:
-        """Read the head of the answer and return its status.
+    async def answer(self, action: str) -> int:
+        """Read the response headers and return the status code.
 
-        Raises `RuntimeFailure` for a refusal other than "not found".
+        Raises `RuntimeFailure` for an error status other than 404.
         """
         try:
             head = await self.reader.readuntil(HEAD_END)
         except (OSError, asyncio.IncompleteReadError) as error:
-            problem = f"cannot {what}: Podman closed the connection"
+            problem = f"cannot {action}: Podman closed the connection"
             raise Unreachable(problem) from error
         first, *lines = head.decode("latin-1").split("\r\n")
         pairs = (each.partition(":") for each in lines)
         self.headers = {name.lower(): value.strip() for name, _, value in pairs}
         status = int(first.split(" ")[1])
         if status >= REFUSED and status != NOT_FOUND:
-            said = podman_api.Reply(status, await self.reader.read(COMPLAINT_MAX))
-            raise RuntimeFailure(f"cannot {what}: {podman_api.complaint(said)}")
+            reply = podman_api.Reply(status, await self.reader.read(COMPLAINT_MAX))
+            raise RuntimeFailure(f"cannot {action}: {podman_api.complaint(reply)}")
         return status
 
     async def send(self, content: bytes) -> None:
-        """Send a part of an archive; an empty one ends it."""
+        """Send a chunk of an archive; an empty chunk ends it."""
         self.writer.write(b"%x\r\n%b\r\n" % (len(content), content))
         await self.writer.drain()
 
@@ -81,7 +81,7 @@ class PodmanStream:
 
 
 async def ask(podman: str, request: PodmanRequest) -> PodmanStream:
-    """Send a request, without the rest of an archive, and return its connection."""
+    """Send a request and return its connection; an archive body is sent later."""
     path = f"/v{VERSION}/libpod{quote(request.path)}?{urlencode(request.query)}"
     is_whole = request.body is not None or request.verb != "PUT"
     body = b"" if request.body is None else msgspec.json.encode(request.body)
@@ -92,12 +92,12 @@ async def ask(podman: str, request: PodmanRequest) -> PodmanStream:
         **(size if is_whole else {"Transfer-Encoding": "chunked"}),
         **request.headers,
     }
-    # Of HTTP/1.0 an answer ends with its connection, and has no parts to put together.
+    # An HTTP/1.0 response ends with its connection and is never chunked.
     version = "1.0" if request.verb in {"GET", "HEAD"} else "1.1"
     first = f"{request.verb} {path} HTTP/{version}"
     lines = [first, *map(": ".join, headers.items())]
     loop = asyncio.get_running_loop()
-    reader = _ToTheEnd(CHUNK, loop)
+    reader = _ResetTolerantReader(CHUNK, loop)
     protocol = asyncio.StreamReaderProtocol(reader, loop=loop)
     try:
         transport, _ = await loop.create_unix_connection(

@@ -1,4 +1,4 @@
-"""Open this to change how volumes are listed, saved, filled and removed from afar.
+"""Remote calls that list, back up, restore and remove volumes.
 
-The daemon may neither read nor write what containers keep: Podman does all of it.
+The daemon cannot read or write containers' data itself, so Podman does all of it.
 """

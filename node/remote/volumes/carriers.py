@@ -1,7 +1,7 @@
-"""A container that is never started, and has a volume for as long as a copy takes.
+"""Helper containers that mount a volume during a copy and are never started.
 
-Podman's API reaches files only through a container. The rest of the daemon does not see
-a carrier, and so never waits for one.
+Podman's API accesses files only through a container. The rest of the daemon does not
+see these containers, so it never waits for one.
 """
 
 import os
@@ -22,121 +22,120 @@ from node.remote.call import Place
 
 LABEL = "tutti.carrier"
 WAITING = "/.tutti-cp"
-"""A folder of a carrier's own, which goes with it."""
+"""An anonymous volume of the helper container, removed together with it."""
 
 
 class Carrier(msgspec.Struct, frozen=True, kw_only=True):
-    """What it is made of."""
+    """The settings of a container that exists only to mount a volume."""
 
     name: str
     image: str = EMPTY_IMAGE
-    """By default one without a file: that of a deleted deployment may be gone."""
+    """An empty image by default, since that of a deleted deployment may be gone."""
     user: str = ""
-    """Who owns what is copied in."""
+    """The owner of files that are copied in."""
     folder: str = "/volume"
-    """Where it has the volume."""
+    """The mount point of the volume."""
 
 
-def store(place: Place) -> VolumeStore:
-    """Return the volumes of this device."""
-    return VolumeStore(PodmanApi(place.podman))
+def store(context: Place) -> VolumeStore:
+    """Return the volume store of this device."""
+    return VolumeStore(PodmanApi(context.podman))
 
 
-async def inventory(place: Place) -> Inventory:
+async def inventory(context: Place) -> Inventory:
     """Return the volumes that Podman has now."""
-    return await podman_api.call(store(place).inventory)
+    return await podman_api.call(store(context).inventory)
 
 
-async def name(place: Place, volume: OfVolume) -> str:
-    """Return what Podman calls a volume."""
-    return (await inventory(place)).data_name(volume.deployment, volume.volume)
+async def name(context: Place, volume: OfVolume) -> str:
+    return (await inventory(context)).data_name(volume.deployment, volume.volume)
 
 
-async def ask(place: Place, request: Call, *, missing_is_fine: bool = False) -> Reply:
-    """Return what Podman answers."""
-    api = PodmanApi(place.podman)
+async def ask(context: Place, request: Call, *, missing_is_fine: bool = False) -> Reply:
+    """Send a request to Podman and return its response."""
+    api = PodmanApi(context.podman)
     return await podman_api.call(api.call, request, missing_is_fine=missing_is_fine)
 
 
 @asynccontextmanager
-async def carrying(place: Place, volume: OfVolume) -> AsyncIterator[Carrier]:
-    """Have a carrier of a volume while a block lasts."""
-    await sweep(place)
-    made = await _fitting(place, volume)
-    mount = {"Name": await name(place, volume), "Dest": made.folder}
+async def carrying(context: Place, volume: OfVolume) -> AsyncIterator[Carrier]:
+    """Yield a helper container that mounts a volume, and remove it afterwards."""
+    await sweep(context)
+    helper = await _choose_helper(context, volume)
+    mount = {"Name": await name(context, volume), "Dest": helper.folder}
     spec = {
-        "name": made.name,
-        "image": made.image,
-        "user": made.user,
+        "name": helper.name,
+        "image": helper.image,
+        "user": helper.user,
         "command": ["never"],
-        "labels": {LABEL: place.host.fleet},
+        "labels": {LABEL: context.host.fleet},
         "netns": {"nsmode": "none"},
         "image_volume_mode": "ignore",
         "volumes": [mount, {"Dest": WAITING}],
     }
-    place.carriers.add(made.name)
+    context.carriers.add(helper.name)
     try:
-        await ask(place, Call("POST", "/containers/create", body=spec))
-        yield made
+        await ask(context, Call("POST", "/containers/create", body=spec))
+        yield helper
     finally:
-        place.carriers.discard(made.name)
-        await _remove(place, made.name)
+        context.carriers.discard(helper.name)
+        await _remove(context, helper.name)
 
 
-async def sweep(place: Place) -> None:
-    """Remove the carriers that a power cut left behind."""
-    if place.carriers:  # Podman would list one only when its copy is over
+async def sweep(context: Place) -> None:
+    """Remove the helper containers that a power cut left behind."""
+    if context.carriers:  # Podman would list one only when its copy is over
         return
-    ours = msgspec.json.encode({"label": [f"{LABEL}={place.host.fleet}"]}).decode()
-    request = Call("GET", "/containers/json", {"all": "true", "filters": ours})
-    for each in (await ask(place, request)).json() or ():
-        if place.carriers.isdisjoint(each["Names"]):
-            await _remove(place, each["Id"])
+    filters = msgspec.json.encode({"label": [f"{LABEL}={context.host.fleet}"]}).decode()
+    request = Call("GET", "/containers/json", {"all": "true", "filters": filters})
+    for container in (await ask(context, request)).json() or ():
+        if context.carriers.isdisjoint(container["Names"]):
+            await _remove(context, container["Id"])
 
 
-async def folder(place: Place, volume: OfVolume) -> Path | None:
-    """Return where the device keeps a volume, None where it has none."""
-    request = Call("GET", f"/volumes/{await name(place, volume)}/json")
-    found = await ask(place, request, missing_is_fine=True)
-    return None if found.status == NOT_FOUND else Path(found.json()["Mountpoint"])
+async def folder(context: Place, volume: OfVolume) -> Path | None:
+    """Return a volume's path on the device, or None if it does not exist."""
+    request = Call("GET", f"/volumes/{await name(context, volume)}/json")
+    response = await ask(context, request, missing_is_fine=True)
+    return None if response.status == NOT_FOUND else Path(response.json()["Mountpoint"])
 
 
-async def _fitting(place: Place, volume: OfVolume) -> Carrier:
-    """Return a carrier whose user is the one that will work with the files.
+async def _choose_helper(context: Place, volume: OfVolume) -> Carrier:
+    """Return a helper container with the user that will work with the files.
 
-    That is who owns the volume's folder. Before a first start nobody does: then the
-    carrier is like the workload, and the volume begins with the files of its image.
+    That is the owner of the volume's folder. Before the first start there is none: the
+    helper then mirrors the workload, and the volume is seeded from its image.
     """
-    called = f"{container_spec.PREFIX}-carrier-{os.urandom(6).hex()}{UNLISTED}"
-    kept = await folder(place, volume)
-    owner = kept.stat() if kept else None
-    for each in () if owner and owner.st_uid else calls.users(place, volume):
-        image = container_spec.image_id(each, place.host.architecture)
-        if await _has(place, image := image.removeprefix("sha256:")):
-            work = each.workload
+    helper_name = f"{container_spec.PREFIX}-carrier-{os.urandom(6).hex()}{UNLISTED}"
+    path = await folder(context, volume)
+    owner = path.stat() if path else None
+    for replica in () if owner and owner.st_uid else calls.users(context, volume):
+        image = container_spec.image_id(replica, context.host.architecture)
+        if await _has_image(context, image := image.removeprefix("sha256:")):
+            work = replica.workload
             at = next(e.target for e in work.volumes if e.source == volume.volume)
-            return Carrier(name=called, image=image, user=work.user, folder=at)
+            return Carrier(name=helper_name, image=image, user=work.user, folder=at)
     if owner is None:
         raise ConfigError(f"cannot find {volume.title}; see `edgectl volumes`")
-    await podman_api.call(store(place).import_empty_image)
-    return Carrier(name=called, user=f"{owner.st_uid}:{owner.st_gid}")
+    await podman_api.call(store(context).import_empty_image)
+    return Carrier(name=helper_name, user=f"{owner.st_uid}:{owner.st_gid}")
 
 
-async def _has(place: Place, image: str) -> bool:
+async def _has_image(context: Place, image: str) -> bool:
     request = Call("GET", f"/images/{image}/exists")
-    return (await ask(place, request, missing_is_fine=True)).status != NOT_FOUND
+    return (await ask(context, request, missing_is_fine=True)).status != NOT_FOUND
 
 
-async def _remove(place: Place, carrier: str) -> None:
-    """Remove a carrier and its `WAITING` volume.
+async def _remove(context: Place, helper: str) -> None:
+    """Remove a helper container and its `STAGING_FOLDER` volume.
 
-    Podman's option to remove anonymous volumes would take an adopted one as well.
+    Podman's option to remove anonymous volumes would remove an adopted one as well.
     """
-    path, mounts = f"/containers/{carrier}", []
+    path, mounts = f"/containers/{helper}", []
     with suppress(EdgeError):  # one that a power cut damaged is removed anyway
-        mounts = (await ask(place, Call("GET", f"{path}/json"))).json()["Mounts"]
-    with suppress(EdgeError):  # the next sweep tries again
-        await ask(place, Call("DELETE", path, {"force": "true"}))
-        for each in mounts:
-            if each["Destination"] == WAITING:
-                await ask(place, Call("DELETE", f"/volumes/{each['Name']}"))
+        mounts = (await ask(context, Call("GET", f"{path}/json"))).json()["Mounts"]
+    with suppress(EdgeError):  # `remove_stale` tries again later
+        await ask(context, Call("DELETE", path, {"force": "true"}))
+        for mount in mounts:
+            if mount["Destination"] == WAITING:
+                await ask(context, Call("DELETE", f"/volumes/{mount['Name']}"))

@@ -1,7 +1,8 @@
-"""Serves ``cp`` for a volume, whether or not a container has it.
+"""Handles ``cp`` for a volume, whether or not a container mounts it.
 
-What comes in waits in a carrier until all of it is there: a line that breaks changes
-nothing. No program runs there that could move it, so Podman copies it once more.
+An upload is staged in a helper container until it is complete, so a broken connection
+changes nothing. No program runs there to move the files, so Podman copies them a second
+time.
 """
 
 import os
@@ -22,29 +23,29 @@ from node.remote.volumes.carriers import WAITING
 
 
 async def send(call: RemoteCall, stream: Stream) -> None:
-    """Send a file or folder."""
-    asked, place = call.read(CopyVolume), call.place
-    async with carriers.carrying(place, asked) as carrier:
-        files = Archives(place.podman, carrier.name, asked.title, carrier.folder)
-        await copying.pass_on(files, asked.path, stream)
+    """Send a file or folder from the volume to the operator."""
+    request, context = call.read(CopyVolume), call.place
+    async with carriers.carrying(context, request) as helper:
+        files = Archives(context.podman, helper.name, request.title, helper.folder)
+        await copying.pass_on(files, request.path, stream)
 
 
 async def take(call: RemoteCall, stream: Stream) -> None:
-    """Take a file or folder in."""
-    asked, place = call.read(CopyVolume), call.place
+    """Receive a file or folder into the volume."""
+    request, context = call.read(CopyVolume), call.place
     async with (
-        carriers.carrying(place, asked) as carrier,
-        carriers.carrying(place, asked) as other,  # Podman locks the one it reads
+        carriers.carrying(context, request) as helper,
+        carriers.carrying(context, request) as other,  # Podman locks the one it reads
     ):
-        files = Archives(place.podman, carrier.name, asked.title, carrier.folder)
-        waiting = Archives(place.podman, other.name, asked.title)
-        landing, folder = await files.landing(asked.path)
+        files = Archives(context.podman, helper.name, request.title, helper.folder)
+        staging = Archives(context.podman, other.name, request.title)
+        landing, folder = await files.landing(request.path)
         await stream.send(msgspec.json.encode(landing))
-        size = await waiting.write(WAITING, copying.parts(stream))
-        kept = await carriers.folder(place, asked)
-        if kept and shutil.disk_usage(kept).free < size:
-            problem = f"cannot fill {asked.title}: the disk needs room for it twice"
+        size = await staging.write(WAITING, copying.parts(stream))
+        path = await carriers.folder(context, request)
+        if path and shutil.disk_usage(path).free < size:
+            problem = f"cannot copy to {request.title}: it needs twice its size on disk"
             raise RuntimeFailure(f"{problem}; copy it in parts")
-        async with aclosing(waiting.read(f"{WAITING}/.")) as whole:
+        async with aclosing(staging.read(f"{WAITING}/.")) as whole:
             await files.write(folder, whole)
     await podman_api.call(os.sync)
