@@ -1,9 +1,8 @@
-"""Open this to change edgectl, the operator's tool.
+"""edgectl, the operator's command line tool and the only holder of operator keys.
 
-Operator keys are nowhere else.
-
-Promises: what people read goes to stderr and what programs read to stdout; nothing the
-hub says is believed unless a signature says it too, except where it is only shown; a
-number is on this machine's disk before a document that carries it leaves; a command
-that ends early says what goes on without it.
+Invariants:
+* Messages for people go to stderr, and data for programs to stdout.
+* Nothing from the hub is trusted without a signature, unless it is only displayed.
+* A document's version number is saved on this machine before the document is sent.
+* A command that exits early reports what continues without it.
 """

@@ -1,7 +1,7 @@
-"""What a shell completes: names that this machine saw, asking neither hub nor person.
+"""Shell completion from locally cached names, without the hub or a prompt.
 
-Imported when somebody presses Tab (`edge.ctl.options.completed`). What cannot be read
-completes nothing.
+Imported when the user presses Tab (`edge.ctl.options.completer`). Unreadable files give
+no completions.
 """
 
 import os
@@ -15,15 +15,15 @@ from edge.errors import EdgeError
 from edge.lab import layout, state
 
 
-def names(kind: str, ctx: click.Context, begun: str) -> list[str]:
+def names(kind: str, ctx: click.Context, prefix: str) -> list[str]:
     """Return the names of a kind that begin with what was typed."""
     try:
-        return sorted(name for name in KNOWN[kind](ctx) if name.startswith(begun))
+        return sorted(name for name in KNOWN[kind](ctx) if name.startswith(prefix))
     except EdgeError:
         return []
 
 
-def _seen(ctx: click.Context) -> Names:
+def _cached_names(ctx: click.Context) -> Names:
     typed = (each.params.get("context_name") for each in (ctx, ctx.find_root()))
     name, _ = contexts.get(next(filter(None, typed), None))
     return last_seen.names(contexts.context_folder(name))
@@ -32,14 +32,14 @@ def _seen(ctx: click.Context) -> Names:
 def _machines(ctx: click.Context) -> Iterable[str]:
     home = layout.homes(os.environ)
     name = ctx.params.get("name") or state.meant(contexts.meant(contexts.load()), home)
-    found = state.load(str(name), home)
-    return [machine.name for machine in found.machines] if found else ()
+    lab = state.load(str(name), home)
+    return [machine.name for machine in lab.machines] if lab else ()
 
 
 KNOWN: Mapping[str, Callable[[click.Context], Iterable[str]]] = {
     "contexts": lambda _: contexts.load().contexts,
-    "nodes": lambda ctx: _seen(ctx).nodes,
-    "deployments": lambda ctx: _seen(ctx).deployments,
+    "nodes": lambda ctx: _cached_names(ctx).nodes,
+    "deployments": lambda ctx: _cached_names(ctx).deployments,
     "labs": lambda _: state.known(layout.homes(os.environ)),
     "machines": _machines,
 }

@@ -1,7 +1,7 @@
-"""A list of the hub's rows: shown once, or for as long as somebody looks.
+"""Prints a table of hub rows once, or continuously with ``--watch``.
 
-On a terminal the list is drawn over itself. Elsewhere each row is printed when it is
-new or another one, so that the output can be read line by line.
+On a terminal the table is redrawn in place. Otherwise each new or changed row is
+printed, so that the output can be read line by line.
 """
 
 import sys
@@ -16,35 +16,35 @@ from edge.ctl.output import live, terminal
 
 Row = TypeVar("Row")
 Ask = Callable[[str, float], tuple[Sequence[Row] | None, str]]
-"""Takes an ETag and how long to wait; returns other rows, or None, and their ETag."""
+"""Takes an ETag and seconds to wait; returns rows (None if unchanged) and ETag."""
 RESTLESS = frozenset({"last_seen"})
-"""Fields that change while nothing happens."""
+"""Fields whose changes ``--watch`` ignores."""
 WATCH = click.option(
-    "--watch", "-w", "is_watched", is_flag=True, help="Go on until Ctrl-C."
+    "--watch", "-w", "is_watched", is_flag=True, help="Watch for changes until Ctrl-C."
 )
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Listing(Generic[Row]):
-    """What is listed, and how: for programs, and for people."""
+    """How to fetch rows, and how to format them as data and as a table."""
 
     ask: Ask[Row]
     data: Callable[[Row], Mapping[str, Any]]
     table: Callable[[Sequence[Row]], str]
-    """A line of titles and one for each row."""
+    """Formats a header line and one line for each row."""
     key: tuple[str, ...]
-    """Fields that tell one row from another."""
+    """The fields that identify a row."""
 
 
-def show(chosen: Chosen, listing: Listing[Row], *, is_watched: bool) -> None:
-    """Print the list, and go on with what changes if it is watched."""
+def show(opts: Chosen, listing: Listing[Row], *, is_watched: bool) -> None:
+    """Print the rows, then keep printing changes if ``is_watched``."""
     if is_watched:
-        _watch(chosen, listing)
+        _watch(opts, listing)
         return
     rows, _ = listing.ask("", 0.0)
-    assert rows is not None  # noqa: S101 - only a question with an ETag has no answer
-    if chosen.is_json:
-        terminal.show(chosen.data([listing.data(row) for row in rows]))
+    assert rows is not None  # noqa: S101 - None needs an ETag in the request
+    if opts.is_json:
+        terminal.show(opts.data([listing.data(row) for row in rows]))
     else:
         terminal.show(listing.table(rows))
 
@@ -52,56 +52,56 @@ def show(chosen: Chosen, listing: Listing[Row], *, is_watched: bool) -> None:
 def news(
     before: Mapping[object, object], after: Mapping[object, object]
 ) -> tuple[list[object], list[object]]:
-    """Return the keys of what is new or changed, and of what is gone."""
-    fresh = [key for key, row in after.items() if before.get(key) != row]
-    return fresh, [key for key in before if key not in after]
+    """Return the keys of new or changed rows, and those of removed rows."""
+    changed = [key for key, row in after.items() if before.get(key) != row]
+    return changed, [key for key in before if key not in after]
 
 
-def _watch(chosen: Chosen, listing: Listing[Row]) -> None:
+def _watch(opts: Chosen, listing: Listing[Row]) -> None:
     from edge.ctl.deploy.watch import POLL_FOR, REDRAW_EVERY, Watch
 
     watch = Watch(listing.ask, None)
-    is_drawn = sys.stdout.isatty() and not chosen.is_json
+    is_drawn = sys.stdout.isatty() and not opts.is_json
     screen = live.Screen(sys.stdout) if is_drawn else None
-    log = _Log(chosen, listing)
+    log = _ChangeLog(opts, listing)
     rows: Sequence[Row] | None = None
     while True:
-        found = watch.look(REDRAW_EVERY if screen else POLL_FOR)
-        rows = rows if found is None else found
+        update = watch.look(REDRAW_EVERY if screen else POLL_FOR)
+        rows = rows if update is None else update
         if screen and rows is not None:
             screen.show(listing.table(rows).split("\n"), ())
-        elif found is not None:
-            log.show(found)
+        elif update is not None:
+            log.show(update)
 
 
-class _Log(Generic[Row]):
-    """Rows on stdout, each when it is news."""
+class _ChangeLog(Generic[Row]):
+    """Prints each row to stdout when it is new or changed."""
 
-    def __init__(self, chosen: Chosen, listing: Listing[Row]) -> None:
-        self._chosen = chosen
+    def __init__(self, opts: Chosen, listing: Listing[Row]) -> None:
+        self._chosen = opts
         self._listing = listing
         self._seen: dict[object, object] | None = None
 
     def show(self, rows: Sequence[Row]) -> None:
-        """Print what is not as it was; the titles come once."""
+        """Print the changed rows, and the header the first time."""
         listing, known = self._listing, {self._key(row): row for row in rows}
-        after = {key: self._lasting(row) for key, row in known.items()}
-        fresh, gone = news(self._seen or {}, after)
+        after = {key: self._stable_fields(row) for key, row in known.items()}
+        changed, removed = news(self._seen or {}, after)
         titles, *lines = listing.table(rows).split("\n")
         if self._seen is None and not self._chosen.is_json:
             terminal.show(titles)
-        told = dict(zip(map(self._key, rows), lines, strict=True))
-        for key in fresh:
+        line_by_key = dict(zip(map(self._key, rows), lines, strict=True))
+        for key in changed:
             data = self._chosen.line(listing.data(known[key]))
-            terminal.show(data if self._chosen.is_json else told[key])
-        for key in gone:
-            terminal.tell(f"{key} is gone")
+            terminal.show(data if self._chosen.is_json else line_by_key[key])
+        for key in removed:
+            terminal.tell(f"{key} was removed")
         self._seen = after
 
     def _key(self, row: Row) -> object:
         data = self._listing.data(row)
         return "/".join(str(data[field]) for field in self._listing.key)
 
-    def _lasting(self, row: Row) -> object:
+    def _stable_fields(self, row: Row) -> object:
         data = self._listing.data(row).items()
         return {name: value for name, value in data if name not in RESTLESS}

@@ -1,8 +1,8 @@
-"""`edgectl`: which words it knows, and how every command ends.
+"""The `edgectl` entry point: the command table and error handling.
 
-A command's module is imported when its name was typed, so that `edgectl --help` costs
-click and nothing else. Every error ends here, as one sentence and one exit code;
-``EDGE_DEBUG=1`` shows where it came from.
+A command's module is imported only when the command is called, so `edgectl --help`
+loads nothing but click. Every error ends here as one sentence and one exit code;
+``EDGE_DEBUG=1`` adds the traceback.
 """
 
 import gc
@@ -22,81 +22,78 @@ from edge.errors import EdgeError, ManifestError, Unreachable
 from edge.install import programs
 
 HERE = "edge.ctl.commands"
-# Name → where it is, and what `--help` says of it.
+# Command name → its "module:attribute" and its summary in `--help`.
 COMMANDS = {
-    "fleet": (f"{HERE}.fleet:fleet", "Begin a fleet; show it."),
-    "hub": (f"{HERE}.hub:hub", "Sign a hub into the fleet."),
-    "token": (f"{HERE}.token:token", "Make join files for devices."),
-    "get": (f"{HERE}.show:get", "List devices and deployments."),
-    "describe": (f"{HERE}.describe:describe", "Show all about one thing."),
+    "fleet": (f"{HERE}.fleet:fleet", "Create a fleet or show its details."),
+    "hub": (f"{HERE}.hub:hub", "Add a hub to the fleet, or restore one."),
+    "token": (f"{HERE}.token:token", "Manage join tokens for new devices."),
+    "get": (f"{HERE}.show:get", "List devices or deployments."),
+    "describe": (f"{HERE}.describe:describe", "Show a device or deployment in detail."),
     "ps": (f"{HERE}.show:ps", "List replicas."),
-    "plan": (f"{HERE}.plan:plan", "Show what a manifest would change."),
-    "diff": (f"{HERE}.plan:diff", "Show in what a manifest differs."),
-    "apply": (f"{HERE}.apply:apply", "Sign what changed in a folder of manifests."),
-    "pin": (f"{HERE}.apply:pin", "Give a folder the images that work in another."),
-    "show": (f"{HERE}.apply:show", "Print the manifest of what runs."),
-    "convert": (f"{HERE}.convert:convert", "Print the manifest for a Compose file."),
-    "deploy": (f"{HERE}.deploy:deploy", "Sign a manifest and run it."),
-    "rollout": (f"{HERE}.rollout:rollout", "Watch, hold, take back a rollout."),
-    "delete": (f"{HERE}.deploy:delete", "End a deployment."),
-    "secret": (f"{HERE}.secret:secret", "Seal values for the devices that need them."),
-    "registry": (f"{HERE}.registry:registry", "Log devices in where images are."),
-    "node": (f"{HERE}.node:node", "Approve, label, cordon, drain, revoke devices."),
-    "site": (f"{HERE}.site:site", "Name the voters of a site; answer DNS there."),
-    "dashboard": (f"{HERE}.dashboard:dashboard", "Show the fleet in a browser."),
-    "logs": (f"{HERE}.logs:logs", "Show what containers wrote."),
+    "plan": (f"{HERE}.plan:plan", "Preview what deploying a manifest would do."),
+    "diff": (f"{HERE}.plan:diff", "Compare a manifest with what is deployed."),
+    "apply": (f"{HERE}.apply:apply", "Deploy the changed manifests in a folder."),
+    "pin": (f"{HERE}.apply:pin", "Promote images from one folder to another."),
+    "show": (f"{HERE}.apply:show", "Print the manifest of a deployment."),
+    "convert": (f"{HERE}.convert:convert", "Convert a Compose file to a manifest."),
+    "deploy": (f"{HERE}.deploy:deploy", "Sign and deploy a manifest."),
+    "rollout": (f"{HERE}.rollout:rollout", "Watch, pause or roll back a rollout."),
+    "delete": (f"{HERE}.deploy:delete", "Delete a deployment."),
+    "secret": (f"{HERE}.secret:secret", "Manage encrypted secrets."),
+    "registry": (f"{HERE}.registry:registry", "Manage registry logins and mirrors."),
+    "node": (f"{HERE}.node:node", "Approve, label, cordon, drain or revoke devices."),
+    "site": (f"{HERE}.site:site", "Manage a site's voters and DNS."),
+    "dashboard": (f"{HERE}.dashboard:dashboard", "Open the web dashboard."),
+    "logs": (f"{HERE}.logs:logs", "Print container logs."),
     "exec": (f"{HERE}.exec:execute", "Run a command in a container."),
     "cp": (f"{HERE}.cp:cp", "Copy files to or from a container or volume."),
-    "volumes": (f"{HERE}.volumes:listed", "List volumes on devices; remove one."),
+    "volumes": (f"{HERE}.volumes:manage_volumes", "List, remove or reattach volumes."),
     "port-forward": (
         f"{HERE}.port_forward:port_forward",
-        "Reach a port of a container.",
+        "Forward a local port to a container.",
     ),
-    "top": (f"{HERE}.top:top", "Show how busy devices and workloads are."),
+    "top": (f"{HERE}.top:top", "Show resource usage of devices or replicas."),
     "restart": (f"{HERE}.restart:restart", "Restart containers."),
     "run": (f"{HERE}.run:run", "Run a job now."),
-    "runs": (f"{HERE}.run:runs", "Show what came of jobs."),
-    "events": (f"{HERE}.events:events", "Show what was decided and refused."),
-    "alerts": (f"{HERE}.alerts:alerts", "Show what is wrong now, and since when."),
-    "maintenance": (f"{HERE}.maintenance:maintenance", "Work at a site in silence."),
-    "why": (f"{HERE}.why:why", "Say why something runs where it does."),
-    "net": (f"{HERE}.net:net", "Show who calls whom by name, and why not."),
-    "cost": (f"{HERE}.cost:cost", "Show what devices send, receive and write."),
-    "doctor": (f"{HERE}.doctor:doctor", "Say what is wrong and what to do about it."),
-    "bundle": (f"{HERE}.bundle:bundle", "Collect what others need to help."),
-    "context": (f"{HERE}.context:context", "Choose the fleet to talk to."),
-    "key": (f"{HERE}.key:key", "Unlock the operator's key for a while."),
-    "operator": (f"{HERE}.operator:operator", "Say who may sign what runs."),
-    "trust": (f"{HERE}.fleet:trust", "Show who the fleet trusts."),
-    "mqtt": (f"{HERE}.mqtt:mqtt", "Let a dashboard read telemetry."),
+    "runs": (f"{HERE}.run:runs", "List job runs and their results."),
+    "events": (f"{HERE}.events:events", "List events from the hub and devices."),
+    "alerts": (f"{HERE}.alerts:alerts", "List active alerts."),
+    "maintenance": (f"{HERE}.maintenance:maintenance", "Silence a site's alerts."),
+    "why": (f"{HERE}.why:why", "Explain why a replica runs where it does."),
+    "net": (f"{HERE}.net:net", "List services and test connectivity."),
+    "cost": (f"{HERE}.cost:cost", "Show network traffic and disk writes."),
+    "doctor": (f"{HERE}.doctor:doctor", "Diagnose problems and suggest fixes."),
+    "bundle": (f"{HERE}.bundle:bundle", "Create a support bundle for a bug report."),
+    "context": (f"{HERE}.context:context", "Manage and switch between fleets."),
+    "key": (f"{HERE}.key:key", "Create, unlock or lock your operator key."),
+    "operator": (f"{HERE}.operator:operator", "Manage operators and their access."),
+    "trust": (f"{HERE}.fleet:trust", "Show the keys that the fleet trusts."),
+    "mqtt": (f"{HERE}.mqtt:mqtt", "Manage read-only MQTT certificates."),
     "integrations": (
         f"{HERE}.integrations:integrations",
-        "Let Prometheus and Home Assistant read the fleet.",
+        "Connect Prometheus or Home Assistant.",
     ),
-    "image": (f"{HERE}.image:image", "Make bootable images of devices."),
-    "simulate": (
-        f"{HERE}.simulate:simulate",
-        "Play a manifest on failing devices.",
-    ),
-    "lab": (f"{HERE}.lab:lab", "Run a whole fleet on this machine."),
-    "completion": (f"{HERE}.completion:completion", "Have a shell complete names."),
+    "image": (f"{HERE}.image:image", "Build and flash bootable device images."),
+    "simulate": (f"{HERE}.simulate:simulate", "Test a manifest against failures."),
+    "lab": (f"{HERE}.lab:lab", "Run a test fleet on this machine."),
+    "completion": (f"{HERE}.completion:completion", "Print a shell completion script."),
 }
 
 
 class Lazy(click.Group):
-    """A group that knows its commands by name and imports the one that is called.
+    """A click group that imports a command's module only when it is called.
 
-    The signatures are click's, with a context none of this needs.
+    The method signatures are click's; the context is not needed here.
     """
 
     def list_commands(self, ctx: click.Context) -> list[str]:  # noqa: ARG002
-        """Return the names in the order of COMMANDS, which is the order of use."""
+        """Return the names as COMMANDS lists them: in the order of typical use."""
         return list(COMMANDS)
 
     def resolve_command(
         self, ctx: click.Context, args: list[str]
     ) -> tuple[str | None, click.Command | None, list[str]]:
-        """Return the command that is called; fail with the word that may be meant."""
+        """Return the requested command; suggest a similar name if it is unknown."""
         try:
             return super().resolve_command(ctx, args)
         except click.exceptions.NoSuchCommand as error:
@@ -113,15 +110,15 @@ class Lazy(click.Group):
         """Return a command, importing its module; None for an unknown name."""
         if cmd_name not in COMMANDS:
             return None
-        place, attribute = COMMANDS[cmd_name][0].split(":")
-        # What an import makes stays; collecting among it costs a deploy 50 ms.
+        module, attribute = COMMANDS[cmd_name][0].split(":")
+        # Imported objects stay alive, and collecting among them costs a deploy 50 ms.
         gc.disable()
         programs.import_msgspec()
-        found = getattr(importlib.import_module(place), attribute)
+        command = getattr(importlib.import_module(module), attribute)
         gc.freeze()
         gc.enable()
-        assert isinstance(found, click.Command)  # noqa: S101 - a slip in COMMANDS
-        return found
+        assert isinstance(command, click.Command)  # noqa: S101 - a typo in COMMANDS
+        return command
 
     def format_commands(
         self,
@@ -143,24 +140,25 @@ class Lazy(click.Group):
 @options.context
 @click.pass_context
 def cli(ctx: click.Context, context_name: str | None, output_as: str | None) -> None:
-    """Run containers on fleets of small devices, hub or no hub."""
+    """Run containers on fleets of small devices, even while the hub is down."""
     ctx.obj = Chosen(context=context_name, output=output_as or options.TABLE)
 
 
 def main(arguments: list[str] | None = None) -> None:
-    """Run a command and leave with its code; called with words, raise `SystemExit`."""
+    """Run a command and exit; with ``arguments``, exit by raising `SystemExit`."""
     code = run(lambda: cli.main(arguments, "edgectl", standalone_mode=False))
     for stream in (sys.stdout, sys.stderr):
         try:
-            if stream is not None:  # None is how Python shows a closed one
+            if stream is not None:  # Python uses None for a closed stream
                 stream.flush()
         except BrokenPipeError:
             continue
-        except OSError:  # what could not be written is still there, and was said
+        except OSError:  # the failed write was reported already
             code = code or Exit.FAILURE
     if arguments is None:
-        # A thread may still be asking a registry. `exit` has OpenSSL free what that
-        # thread works with, and the program then ends by a crash, not with its code.
+        # A thread may still be querying a registry. `exit` makes OpenSSL free memory
+        # that the thread uses, and the process would crash instead of returning its
+        # exit code.
         os._exit(code)
     sys.exit(code)
 
@@ -168,49 +166,51 @@ def main(arguments: list[str] | None = None) -> None:
 def run(command: Callable[[], object]) -> int:
     """Return the exit code of a command; print its error as one sentence."""
     try:
-        found = command()
+        result = command()
     except click.ClickException as error:
         error.show()
         return Exit.USAGE
     except (KeyboardInterrupt, click.Abort) as error:
-        return _stopped(error)
+        return _report_interrupt(error)
     except BrokenPipeError:
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
         return Exit.FAILURE
     except EdgeError as error:
-        _show(error, f"{error}; {PLAY_ON}" if isinstance(error, Unreachable) else "")
+        _print_error(
+            error, f"{error}; {PLAY_ON}" if isinstance(error, Unreachable) else ""
+        )
         return code_of(error)
-    except Exception as error:  # noqa: BLE001 - the last place to say it in a sentence
-        defect = f"cannot go on: {type(error).__name__}: {error}; {REPORT}"
-        _show(error, programs.missing(error, "cli") or defect)
+    except Exception as error:  # noqa: BLE001 - report it without a traceback
+        defect = f"unexpected error: {type(error).__name__}: {error}; {REPORT}"
+        _print_error(error, programs.missing(error, "cli") or defect)
         return Exit.FAILURE
-    return found if isinstance(found, int) else Exit.OK
+    return result if isinstance(result, int) else Exit.OK
 
 
-def _stopped(error: BaseException) -> int:
-    """Tell a person who stopped from a question that found nobody to answer it."""
+def _report_interrupt(error: BaseException) -> int:
+    """Return the exit code for Ctrl-C, or for a prompt without a terminal."""
     if isinstance(error.__context__, EOFError) and not sys.stdin.isatty():
         terminal.tell(f"edgectl: {UNASKED}")
         return Exit.FAILURE
-    terminal.tell("stopped; what was handed in before goes on")
+    terminal.tell("interrupted; changes already submitted continue")
     return Exit.INTERRUPTED
 
 
-UNASKED = "cannot ask without a terminal: answer beforehand with --yes, see --help"
-PLAY_ON = "devices play on without it; `edgectl doctor` says what to look at"
-REPORT = "this is a defect of edgectl, EDGE_DEBUG=1 shows where"
+UNASKED = "cannot prompt without a terminal: confirm with --yes, see --help"
+PLAY_ON = "devices keep running without it; run `edgectl doctor` to diagnose"
+REPORT = "this is a bug in edgectl, set EDGE_DEBUG=1 for a traceback"
 
 
-def _show(error: Exception, sentence: str = "") -> None:
+def _print_error(error: Exception, sentence: str = "") -> None:
     if os.environ.get("EDGE_DEBUG"):
         import traceback
 
         traceback.print_exception(error)
-    said = f"edgectl: {sentence or error}"
-    if isinstance(error, ManifestError):  # one for each fault of a person's own file
-        terminal.tell_lines(said)
+    message = f"edgectl: {sentence or error}"
+    if isinstance(error, ManifestError):  # one line for each error in the user's file
+        terminal.tell_lines(message)
     else:
-        terminal.tell(said)
+        terminal.tell(message)
 
 
 if __name__ == "__main__":

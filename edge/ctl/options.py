@@ -1,6 +1,6 @@
-"""What every command understands, and the kinds of values people type.
+"""Global options and the parameter types that commands share.
 
-``-o json`` and ``--context`` may stand before or after the command's name.
+``-o json`` and ``--context`` may come before or after the command name.
 """
 
 import functools
@@ -18,57 +18,57 @@ TABLE, WIDE, JSON, YAML = "table", "wide", "json", "yaml"
 
 
 class Chosen(NamedTuple):
-    """Which fleet, and how the answer is printed."""
+    """The values of ``--context`` and ``--output``."""
 
     context: str | None = None
     output: str = TABLE
 
     @property
     def is_json(self) -> bool:
-        """Return whether a program reads the answer; YAML can say no more than JSON."""
+        """Return whether the output is machine-readable: JSON or YAML."""
         return self.output in {JSON, YAML}
 
     @property
     def is_wide(self) -> bool:
-        """Return whether a person wants to see more columns."""
+        """Return whether ``-o wide`` asks for extra columns."""
         return self.output == WIDE
 
     def data(self, value: object) -> str:
-        """Return an answer as programs read it."""
+        """Format a value as JSON or YAML."""
         from edge.ctl.output import tables
 
         is_yaml = self.output == YAML
         return tables.to_yaml(value) if is_yaml else tables.to_json(value)
 
     def line(self, value: object) -> str:
-        """Return one of many answers, on a line: in YAML they make up a list."""
+        """Format one item of a stream on one line; in YAML, as a list item."""
         from edge.ctl.output import tables
 
         return f"{'- ' if self.output == YAML else ''}{tables.to_line(value)}"
 
 
 class Duration(click.ParamType[float]):
-    """``90s``, ``24h``, ``365d``: seconds as a float."""
+    """A duration such as ``90s``, ``24h`` or ``365d``, converted to seconds."""
 
     name = "duration"
 
     def __init__(self, *, is_life: bool = False) -> None:
-        """``is_life``: something lives for so long, which takes more than no time."""
-        self._is_life = is_life
+        """With ``is_lifetime``, a duration of zero is rejected."""
+        self._is_lifetime = is_life
 
     def convert(
         self, value: object, param: click.Parameter | None, ctx: click.Context | None
     ) -> float:
-        """Return seconds; fail as wrong usage."""
+        """Return seconds, or fail with a usage error."""
         if isinstance(value, int | float):
             return float(value)
         match = re.fullmatch(DURATION_TEXT, str(value))
         if match is None:
-            problem = f"{value!r} is no duration; write 90s, 15m, 24h or 365d"
+            problem = f"{value!r} is not a duration; use 90s, 15m, 24h or 365d"
             self.fail(problem, param, ctx)
         seconds = float(match[1]) * SECONDS[match[2]]
-        if self._is_life and not seconds:
-            self.fail(f"{value!r} is over before it begins; write 24h", param, ctx)
+        if self._is_lifetime and not seconds:
+            self.fail(f"{value!r} must be more than zero, such as 24h", param, ctx)
         return seconds
 
 
@@ -77,18 +77,20 @@ LIFETIME = Duration(is_life=True)
 
 
 class Name(click.ParamType[str]):
-    """What a site may be called."""
+    """A valid resource name, such as that of a site."""
 
     name = "name"
 
     def convert(
         self, value: object, param: click.Parameter | None, ctx: click.Context | None
     ) -> str:
-        """Return the name; fail as wrong usage."""
-        from edge import names  # `--help` does without what that imports
+        """Return the name, or fail with a usage error."""
+        from edge import names  # imported late to keep `--help` fast
 
         if not names.is_name(str(value)):
-            self.fail(f"{value!r} is no name; use {names.NAME_RULE}", param, ctx)
+            self.fail(
+                f"{value!r} is not a valid name; use {names.NAME_RULE}", param, ctx
+            )
         return str(value)
 
 
@@ -96,17 +98,17 @@ NAME = Name()
 
 
 class Selector(click.ParamType[dict[str, str]]):
-    """``role=sensor,floor=2``: labels that a device must have."""
+    """A label selector such as ``role=sensor,floor=2``."""
 
     name = "key=value"
 
     def convert(
         self, value: object, param: click.Parameter | None, ctx: click.Context | None
     ) -> dict[str, str]:
-        """Return the labels; fail as wrong usage."""
+        """Return the labels, or fail with a usage error."""
         pairs = [each.partition("=") for each in str(value).split(",")]
         if not all(key and equals for key, equals, _ in pairs):
-            self.fail(f"{value!r} selects nothing; write role=sensor", param, ctx)
+            self.fail(f"{value!r} is not a selector such as role=sensor", param, ctx)
         return {key: wanted for key, _, wanted in pairs}
 
 
@@ -114,12 +116,12 @@ SELECTOR = Selector()
 
 
 def completed(kind: str) -> Callable[..., list[str]]:
-    """Return what click asks when a shell completes a name of this kind."""
+    """Return click's shell completion callback for names of this kind."""
 
-    def ask(ctx: click.Context, _: click.Parameter, begun: str) -> list[str]:
+    def ask(ctx: click.Context, _: click.Parameter, prefix: str) -> list[str]:
         from edge.ctl import complete
 
-        return complete.names(kind, ctx, begun)
+        return complete.names(kind, ctx, prefix)
 
     return ask
 
@@ -130,9 +132,9 @@ NODES, DEPLOYMENTS = completed("nodes"), completed("deployments")
 def shared(
     command: Callable[Concatenate[Chosen, Arguments], int | None],
 ) -> Callable[..., None]:
-    """Give a command ``-o`` and ``--context``, and `Chosen` as its first argument.
+    """Add ``-o`` and ``--context``, passed as `GlobalOptions` in the first argument.
 
-    A number that it returns is how `edgectl` ends.
+    If the command returns a number, that is the exit code of `edgectl`.
     """
 
     @output
@@ -142,14 +144,14 @@ def shared(
     def run(
         ctx: click.Context, /, *args: Arguments.args, **kwargs: Arguments.kwargs
     ) -> int | None:
-        first = ctx.find_object(Chosen) or Chosen()
-        chosen = Chosen(
+        parent = ctx.find_object(Chosen) or Chosen()
+        opts = Chosen(
             context=str(name)
             if (name := kwargs.pop("context_name"))
-            else first.context,
-            output=str(kwargs.pop("output_as") or first.output),
+            else parent.context,
+            output=str(kwargs.pop("output_as") or parent.output),
         )
-        return command(chosen, *args, **kwargs)
+        return command(opts, *args, **kwargs)
 
     return run
 
@@ -161,7 +163,7 @@ def output(command: Callable[..., Any]) -> Callable[..., None]:
         "--output",
         "output_as",
         type=click.Choice([TABLE, WIDE, JSON, YAML]),
-        help="How to print the answer.",
+        help="Output format.",
     )(command)
 
 
@@ -172,24 +174,24 @@ def context(command: Callable[..., Any]) -> Callable[..., None]:
         "context_name",
         metavar="NAME",
         shell_complete=completed("contexts"),
-        help="Which fleet to talk to.",
+        help="Context (fleet) to use.",
     )(command)
 
 
 def picked(command: Callable[..., Any]) -> Callable[..., Any]:
-    """Give a command what is wanted of its file, as ``picked``."""
+    """Add ``--profile``, ``--without`` and ``--on``, passed as ``picked``."""
 
     @click.option(
         "--profile",
         "profiles",
         multiple=True,
-        help="Compose: take its services as well; repeatable.",
+        help="Compose: also include this profile's services; repeatable.",
     )
     @click.option(
         "--without",
         multiple=True,
         metavar="SERVICE",
-        help="Compose: leave it out; repeatable.",
+        help="Compose: exclude this service; repeatable.",
     )
     @click.option(
         "--on",
@@ -197,7 +199,7 @@ def picked(command: Callable[..., Any]) -> Callable[..., Any]:
         default="",
         shell_complete=NODES,
         metavar="NODE",
-        help="Run all of it on this device, which is signed.",
+        help="Pin all workloads to this device in the signed deployment.",
     )
     @functools.wraps(command)
     def run(
@@ -209,9 +211,9 @@ def picked(command: Callable[..., Any]) -> Callable[..., Any]:
     ) -> object:
         from edge.compose.picking import Picked
 
-        said = Picked(
+        selection = Picked(
             profiles=frozenset(profiles), without=frozenset(without), node=node
         )
-        return command(*args, picked=said, **kwargs)
+        return command(*args, picked=selection, **kwargs)
 
     return run

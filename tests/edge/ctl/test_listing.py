@@ -53,7 +53,7 @@ def test_people_read_titles_once_and_then_what_changed(capsys):
         "n2  ready",
         "n2  offline",
     ]
-    assert said.err == "n2 is gone\n"
+    assert said.err == "n2 was removed\n"
 
 
 def test_programs_read_a_line_of_json_for_each_change(capsys):

@@ -50,7 +50,7 @@ def test_a_debugger_sees_where_it_came_from(monkeypatch, capsys):
 def test_a_defect_of_ours_is_a_sentence_too(capsys):
     """Whoever sees it learns how to report it."""
     assert end(KeyError("x")) == 1
-    assert "EDGE_DEBUG=1 shows where" in capsys.readouterr().err
+    assert "EDGE_DEBUG=1 for a traceback" in capsys.readouterr().err
 
 
 def test_wrong_usage_and_interruption_have_their_numbers():
@@ -69,7 +69,7 @@ def test_a_question_that_nobody_can_answer_names_yes(monkeypatch, capfd, tmp_pat
         code = main.run(lambda: main.cli.main(words, "edgectl", standalone_mode=False))
     captured = capfd.readouterr()
     assert (code, captured.out) == (Exit.FAILURE, "")
-    assert "answer beforehand with --yes" in captured.err
+    assert "confirm with --yes" in captured.err
 
 
 @pytest.mark.parametrize("name", sorted(set(main.COMMANDS) - {"lab"}))
@@ -110,7 +110,7 @@ def test_help_imports_no_command():
         [sys.executable, "-c", code], capture_output=True, check=False, text=True
     )
     assert done.returncode == 0
-    assert "Exit codes: 0 done" in done.stdout.replace("\n  ", " ")
+    assert "Exit codes: 0 success" in done.stdout.replace("\n  ", " ")
 
 
 BESIDE_THE_HUB = {"edge.manifest", "edge.placement", "edge.ctl.logs", "edge.ctl.remote"}
@@ -188,4 +188,4 @@ def test_a_full_disk_is_said_to_be(tmp_path, word, code):
         )
     assert done.returncode == code
     assert "Traceback" not in done.stderr
-    assert ("cannot write the answer: No space" in done.stderr) is (word == "list")
+    assert ("cannot write the output: No space" in done.stderr) is (word == "list")

@@ -65,7 +65,7 @@ def test_a_duration_is_seconds(text, seconds):
 @pytest.mark.parametrize("text", ["90", "-1s", "1y", "1e9s", "", "9999999999999s"])
 def test_what_is_no_duration_is_wrong_usage(text):
     """Exit 2, with an example."""
-    with pytest.raises(click.BadParameter, match="write 90s"):
+    with pytest.raises(click.BadParameter, match="use 90s"):
         DURATION.convert(text, None, None)
 
 
@@ -73,7 +73,7 @@ def test_nothing_lives_for_no_time():
     """A token that is over at once was a slip; a deploy may well not be watched."""
     assert DURATION.convert("0s", None, None) == 0.0
     assert LIFETIME.convert("1s", None, None) == 1.0
-    with pytest.raises(click.BadParameter, match="over before it begins; write 24h"):
+    with pytest.raises(click.BadParameter, match="more than zero, such as 24h"):
         LIFETIME.convert("0s", None, None)
 
 
@@ -81,7 +81,7 @@ def test_labels_select_devices():
     """As `kubectl -l` has them; a bare key was a slip."""
     assert SELECTOR.convert("a=1,b=", None, None) == {"a": "1", "b": ""}
     for slip in ("role", "=x", "a=1,,b=2", ""):
-        with pytest.raises(click.BadParameter, match="write role=sensor"):
+        with pytest.raises(click.BadParameter, match="such as role=sensor"):
             SELECTOR.convert(slip, None, None)
 
 
@@ -98,5 +98,5 @@ def test_a_program_reads_yaml_as_it_reads_json():
 def test_what_is_no_name_is_wrong_usage():
     """The rule is told in words, not as a pattern."""
     assert NAME.convert("store-7", None, None) == "store-7"
-    with pytest.raises(click.BadParameter, match="'Store 7' is no name; use lower"):
+    with pytest.raises(click.BadParameter, match="'Store 7' is not a valid name; use"):
         NAME.convert("Store 7", None, None)
