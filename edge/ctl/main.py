@@ -176,13 +176,11 @@ def run(command: Callable[[], object]) -> int:
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
         return Exit.FAILURE
     except EdgeError as error:
-        _print_error(
-            error, f"{error}; {PLAY_ON}" if isinstance(error, Unreachable) else ""
-        )
+        _report(error, f"{error}; {PLAY_ON}" if isinstance(error, Unreachable) else "")
         return code_of(error)
     except Exception as error:  # noqa: BLE001 - report it without a traceback
         defect = f"unexpected error: {type(error).__name__}: {error}; {REPORT}"
-        _print_error(error, programs.missing(error, "cli") or defect)
+        _report(error, programs.missing(error, "cli") or defect)
         return Exit.FAILURE
     return result if isinstance(result, int) else Exit.OK
 
@@ -201,7 +199,7 @@ PLAY_ON = "devices keep running without it; run `edgectl doctor` to diagnose"
 REPORT = "this is a bug in edgectl, set EDGE_DEBUG=1 for a traceback"
 
 
-def _print_error(error: Exception, sentence: str = "") -> None:
+def _report(error: Exception, sentence: str = "") -> None:
     if os.environ.get("EDGE_DEBUG"):
         import traceback
 

@@ -90,9 +90,7 @@ def admit(caller: Plug, service: Service) -> None:
         )
         arguments = ("get", "element", *TABLE.split(), "may_call", f"{{ {element} }}")
         if programs.run("nft", *arguments).returncode:
-            problem = (
-                f"this device's firewall does not allow calls to {service.name} yet"
-            )
+            problem = f"this device does not allow calls to {service.name} yet"
             advice = "is its edge-node up to date with the manifests?"
             raise ConfigError(f"{problem}; {advice}")
 

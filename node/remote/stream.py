@@ -35,9 +35,7 @@ class Stream:
         self._pieces: deque[bytes | None] = deque()
         self._arrived = asyncio.Event()
         self._has_credit = asyncio.Event()
-        self._send_lock = (
-            asyncio.Lock()
-        )  # frames are numbered and must be sent in order
+        self._send_lock = asyncio.Lock()  # numbered frames must be sent in order
 
     async def send(self, content: bytes) -> None:
         """Send bytes as flow control allows, in chunks of at most `line.PIECE_MAX`.

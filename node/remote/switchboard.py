@@ -212,10 +212,8 @@ class Switchboard:
             target = calls.subject(context, container)
         elif handler.is_of_job:
             target = calls.job(context, bodies.slot_of(command.body))
-        what, action = (
-            container.slot if container else context.agent.device.name,
-            command.call,
-        )
+        what = container.slot if container else context.agent.device.name
+        action = command.call
         if handler.volume:
             volume = bodies.read(command.body, handler.volume)
             target, action = calls.keeper(context, volume), f"{action} ({volume.title})"

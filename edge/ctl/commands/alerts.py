@@ -34,14 +34,10 @@ def alerts(opts: Chosen, *, is_all: bool, is_watched: bool) -> None:
     with open_fleet(opts.context) as fleet:
 
         def fetch(last_etag: str, wait: float) -> tuple[Sequence[AlertRow] | None, str]:
-            response, etag = fleet.hub.alerts_since(last_etag, wait)
-            if response is None:
+            reply, etag = fleet.hub.alerts_since(last_etag, wait)
+            if reply is None:
                 return None, etag
-            rows = (
-                (*reversed(response.ended), *response.alerts)
-                if is_all
-                else response.alerts
-            )
+            rows = (*reversed(reply.ended), *reply.alerts) if is_all else reply.alerts
             if not rows and not last_etag:
                 terminal.tell("No active alerts.")
             return rows, etag

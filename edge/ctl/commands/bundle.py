@@ -61,7 +61,7 @@ def support(opts: Chosen, path: Path | None, nodes: tuple[str, ...]) -> None:
     """
     with open_fleet(opts.context) as fleet:
         contents = dict(
-            _render_files((*_local_files(fleet, opts), *_hub_files(fleet, nodes)))
+            _render((*_local_files(fleet, opts), *_hub_files(fleet, nodes)))
         )
         now = fleet.now()
         stamp = tables.moment(now).translate({45: None, 58: None, 32: "-"})
@@ -143,7 +143,7 @@ def _collect_data(parts: tuple[BundleFile, ...]) -> Iterator[tuple[str, object]]
             yield part.name, error
 
 
-def _render_files(parts: tuple[BundleFile, ...]) -> Iterator[tuple[str, str]]:
+def _render(parts: tuple[BundleFile, ...]) -> Iterator[tuple[str, str]]:
     """Yield name and text of each file, and last the list of them all.
 
     A file that could not be collected is listed there with the reason.

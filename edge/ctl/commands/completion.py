@@ -18,9 +18,7 @@ def completion(shell: str) -> None:
 
     Device and deployment names come from a local cache, not from the hub.
     """  # noqa: D301 - click wants the character, not the escape
-    completer = shell_completion.get_completion_class(shell)
-    assert completer is not None  # noqa: S101 - click has all three
-    script = completer(
-        click.Command("edgectl"), {}, "edgectl", "_EDGECTL_COMPLETE"
-    ).source()
+    kind = shell_completion.get_completion_class(shell)
+    assert kind is not None  # noqa: S101 - click has all three
+    script = kind(click.Command("edgectl"), {}, "edgectl", "_EDGECTL_COMPLETE").source()
     terminal.show(script.rstrip("\n"))

@@ -59,11 +59,9 @@ def _call(fleet: Fleet, name: str, path: str, *, is_in: bool) -> tuple[Stream, s
     if name.startswith(volumes.PREFIX) and name.count("/") > 1:  # no workload has two
         volume, node = volumes.named(name)
         node = node or volumes.one(volumes.ask(fleet, (), has_sizes=False), volume).node
-        request = CopyVolume(
-            deployment=volume.deployment, volume=volume.volume, path=path
-        )
+        copy = CopyVolume(deployment=volume.deployment, volume=volume.volume, path=path)
         call = "volume-in" if is_in else "volume-out"
-        return calling.call(fleet, node, call, request), f"{volume.title} on {node}"
+        return calling.call(fleet, node, call, copy), f"{volume.title} on {node}"
     row = targets.one(calling.replicas(fleet, name), name)
     call, body_type = ("copy-in", CopyIn) if is_in else ("copy-out", CopyOut)
     body = body_type(slot=row.slot, path=path)

@@ -60,7 +60,7 @@ def dashboard(  # noqa: PLR0913 - one parameter for each option
     with open_fleet(opts.context) as fleet:
         fleet.sync_trust()
         if kind:
-            _create_link(opts, fleet, kind, name or kind, lasts or LASTS[kind])
+            _new_link(opts, fleet, kind, name or kind, lasts or LASTS[kind])
         else:
             _serve(fleet, port, link_file, opens=not no_browser)
 
@@ -93,9 +93,7 @@ def revoke(opts: Chosen, name: str) -> None:
     terminal.tell(f"revoked the link {name}")
 
 
-def _create_link(
-    opts: Chosen, fleet: Fleet, kind: str, name: str, lasts: float
-) -> None:
+def _new_link(opts: Chosen, fleet: Fleet, kind: str, name: str, lasts: float) -> None:
     """Create a link on the hub and print it."""
     from edge.ctl.output import tables
 

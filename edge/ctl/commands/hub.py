@@ -67,24 +67,22 @@ def adopt(opts: Chosen, url: str, fingerprint: str, root_key: Path | None) -> No
     again when the hub's address, broker or certificate authority changes.
     """
     expected, code = parse_proof(fingerprint)
-    address = web.address(url, port=PORT)
+    addr = web.address(url, port=PORT)
     with open_fleet(opts.context) as fleet:
-        with first_call(), _pinned_connection(address, expected) as connection:
+        with first_call(), _pinned_connection(addr, expected) as connection:
             info = Hub(connection).word()
-        _check(info, address, fleet.context.fleet)
-        site = _site(info, address)
+        _check(info, addr, fleet.context.fleet)
+        site = _site(info, addr)
         adoption = _Adoption(word=info, site=site, code=code, root_key=root_key)
-        with web.Connection(
-            address, tls.client_context(info.ca.encode())
-        ) as connection:
+        with web.Connection(addr, tls.client_context(info.ca.encode())) as connection:
             if _is_certified(connection, info):
                 _adopt(fleet, Hub(connection), adoption)
             else:
-                with _pinned_connection(address, expected) as pinned:
+                with _pinned_connection(addr, expected) as pinned:
                     _adopt(fleet, Hub(pinned), adoption)
                 _await_certificate(connection)
             _back_up_keys(fleet, Hub(connection), root_key)
-        _save_hub_address(fleet, address)
+        _save_hub_address(fleet, addr)
     terminal.tell(f"adopted {site.url} (trust version {fleet.trust.version})")
     _show(opts, site, fleet.trust.version)
 
@@ -101,24 +99,21 @@ def restore(opts: Chosen, url: str, fingerprint: str, root_key: Path | None) -> 
     devices recognise it. They reconnect by themselves and upload the lost state.
     """
     expected, code = parse_proof(fingerprint)
-    address = web.address(url, port=PORT)
+    addr = web.address(url, port=PORT)
     with open_fleet(opts.context) as fleet:
         keys = _lost_keys(fleet, root_key)
-        with first_call(), _pinned_connection(address, expected) as connection:
+        with first_call(), _pinned_connection(addr, expected) as connection:
             info = Hub(connection).word()
-            _check(info, address, fleet.context.fleet)
-            site = msgspec.structs.replace(_site(info, address), key=keys.public)
+            _check(info, addr, fleet.context.fleet)
+            site = msgspec.structs.replace(_site(info, addr), key=keys.public)
             if info.key != keys.public:
-                _refuse_adopted(info, address)
-                chain = (
-                    *fleet.memory.chain,
-                    *_sign_new_address(fleet, site, root_key),
-                )
+                _refuse_adopted(info, addr)
+                chain = (*fleet.memory.chain, *_sign_move(fleet, site, root_key))
                 Hub(connection).post(chain, code, keys.text)
                 for sealed in chain[len(fleet.memory.chain) :]:
                     fleet.keep(sealed)
-        _await_start(fleet, address)
-        _save_hub_address(fleet, address)
+        _await_start(fleet, addr)
+        _save_hub_address(fleet, addr)
     terminal.tell(f"restored the hub at {site.url}; devices upload the lost state")
     terminal.tell("watch it with: edgectl events --follow")
     _show(opts, site, fleet.trust.version)
@@ -134,16 +129,14 @@ def _lost_keys(fleet: Fleet, root_key: Path | None) -> HubKeys:
     return keys
 
 
-def _refuse_adopted(info: HubWord, address: web.Address) -> None:
+def _refuse_adopted(info: HubWord, addr: web.Address) -> None:
     if info.adopted:
-        problem = f"cannot restore the hub at {address}: this one is adopted already"
+        problem = f"cannot restore the hub at {addr}: this one is adopted already"
         advice = "move its folder aside and make a new one with `edge-hub init`"
         raise Ended(Exit.NOT_ALLOWED, f"{problem}; {advice}")
 
 
-def _sign_new_address(
-    fleet: Fleet, site: HubSite, root_key: Path | None
-) -> tuple[bytes, ...]:
+def _sign_move(fleet: Fleet, site: HubSite, root_key: Path | None) -> tuple[bytes, ...]:
     """Return a signed trust document if the hub's address has changed."""
     if fleet.trust.hubs == (site,):
         return ()
@@ -155,13 +148,13 @@ def _sign_new_address(
     return (documents.sign(document, fleet.root(root_key)),)
 
 
-def _await_start(fleet: Fleet, address: web.Address) -> None:
+def _await_start(fleet: Fleet, addr: web.Address) -> None:
     """Wait until the hub has restarted with the restored keys and a new certificate."""
     context = tls.client_context(fleet.trust.ca.encode())
     until = time.monotonic() + START_WITHIN
     while True:
         try:
-            with web.Connection(address, context) as connection:
+            with web.Connection(addr, context) as connection:
                 if Hub(connection).word().adopted:
                     return
         except (TrustError, Unreachable):
@@ -170,8 +163,8 @@ def _await_start(fleet: Fleet, address: web.Address) -> None:
         time.sleep(LOOK_EVERY)
 
 
-def _save_hub_address(fleet: Fleet, address: web.Address) -> None:
-    changed = msgspec.structs.replace(fleet.context, hub=str(address))
+def _save_hub_address(fleet: Fleet, addr: web.Address) -> None:
+    changed = msgspec.structs.replace(fleet.context, hub=str(addr))
     contexts.change(fleet.name, changed)
 
 
@@ -193,20 +186,18 @@ def parse_proof(text: str) -> tuple[str, str]:
     return match[1].replace(":", "").lower(), match[2] or ""
 
 
-def _pinned_connection(address: web.Address, expected: str) -> web.Connection:
-    certificate = tls.peer_certificate(
-        address.host, address.port, timeout=CERTIFICATE_WITHIN
-    )
-    return web.Connection(address, tls.pinned_context(certificate, expected))
+def _pinned_connection(addr: web.Address, expected: str) -> web.Connection:
+    certificate = tls.peer_certificate(addr.host, addr.port, timeout=CERTIFICATE_WITHIN)
+    return web.Connection(addr, tls.pinned_context(certificate, expected))
 
 
-def _check(info: HubWord, address: web.Address, fleet: str) -> None:
+def _check(info: HubWord, addr: web.Address, fleet: str) -> None:
     """Reject a hub that belongs to another fleet."""
     if info.adopted and info.fleet != fleet:
-        problem = f"cannot adopt {address}: it belongs to fleet {info.fleet!r}"
+        problem = f"cannot adopt {addr}: it belongs to fleet {info.fleet!r}"
         raise Ended(Exit.NOT_ALLOWED, problem)
     if not is_key(info.key):
-        raise WireError(f"cannot adopt {address}: its key {info.key[:60]!r} is invalid")
+        raise WireError(f"cannot adopt {addr}: its key {info.key[:60]!r} is invalid")
 
 
 def _is_certified(connection: web.Connection, info: HubWord) -> bool:
@@ -240,11 +231,11 @@ def _await_certificate(connection: web.Connection) -> None:
             return
 
 
-def _site(info: HubWord, address: web.Address) -> HubSite:
+def _site(info: HubWord, addr: web.Address) -> HubSite:
     """Return the hub's entry for the trust document."""
-    should_probe = signed_address.is_name(info.url) and info.url != str(address)
+    should_probe = signed_address.is_name(info.url) and info.url != str(addr)
     is_reachable = should_probe and _answers_at_own_url(info)
-    url, broker = signed_address.choose(str(address), info, is_word_good=is_reachable)
+    url, broker = signed_address.choose(str(addr), info, is_word_good=is_reachable)
     return HubSite(key=info.key, url=url, broker=broker)
 
 

@@ -96,13 +96,11 @@ def _open_registry(opts: Chosen, target: Reference) -> Iterator[Client]:
     with open_fleet(opts.context) as fleet:
         login = images.desk(fleet).enter(target.registry, target.repository)
         registry_logins.learn(fleet, [target.name])
-        fleet_login = access.chosen(target.name, registry_logins.known(fleet).get)
-    if fleet_login:
-        ca = login.ca or fleet_login.ca
-        is_plain = fleet_login.is_plain or (login.is_plain and not ca)
-        login = replace(
-            login if login.has_login else fleet_login, ca=ca, is_plain=is_plain
-        )
+        fleets = access.chosen(target.name, registry_logins.known(fleet).get)
+    if fleets:
+        ca = login.ca or fleets.ca
+        is_plain = fleets.is_plain or (login.is_plain and not ca)
+        login = replace(login if login.has_login else fleets, ca=ca, is_plain=is_plain)
     try:
         with Client(target.registry, login) as registry:
             registry.check()  # fail before minutes of work

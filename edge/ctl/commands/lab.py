@@ -43,9 +43,7 @@ def lab() -> None:
 @click.option("--nodes", type=int, help="Number of devices (default: 3).")
 @click.option("--site", "sites", help="Devices for each site, such as a:3,b:2.")
 @click.option("--subnet", help="A private /24 (default: a free one).")
-@click.option(
-    "--hubs", type=int, help="Number of hubs, one of them the leader (default: 1)."
-)
+@click.option("--hubs", type=int, help="Number of hubs; one leads (default: 1).")
 @click.option(
     "--database",
     type=click.Choice(("sqlite", "postgresql")),
@@ -232,9 +230,7 @@ def thaw(machine: str, name: str | None) -> None:
 @NAME_OPTION
 @MACHINE
 @click.option("--loops", default=2, help="Number of busy processes (default: 2).")
-@click.option(
-    "--for", "seconds", default=HOG_FOR, help="Duration in seconds (default: 30)."
-)
+@click.option("--for", "seconds", default=HOG_FOR, help="Seconds (default: 30).")
 def hog(machine: str, loops: int, seconds: float, name: str | None) -> None:
     """Generate CPU load on a machine for a while."""
     _fleet(name).faults.hog(machine, loops, seconds)
@@ -321,11 +317,9 @@ def _show(opts: Chosen, fleet: LabFleet) -> None:
     if opts.is_json:
         terminal.show(opts.data(fleet.status()))
         return
-    lab_layout = fleet.lab
-    click.echo(
-        f"lab {lab_layout.name}  hub {fleet.hub_url}  registry {lab_layout.registry}"
-    )
-    if link := lab_dashboard.link(lab_layout):
+    spec = fleet.lab
+    click.echo(f"lab {spec.name}  hub {fleet.hub_url}  registry {spec.registry}")
+    if link := lab_dashboard.link(spec):
         click.echo(f"dashboard  {link}  (works once; `lab status` shows a new link)")
     faults = fleet.troubles()
     for condition in fleet.substrate.conditions():

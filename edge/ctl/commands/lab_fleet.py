@@ -425,7 +425,5 @@ def check_context(lab: LabLayout) -> None:
         and str(lab.subnet).rpartition(".")[0] not in context.hub
         and urlsplit(context.hub).hostname != lab.host_of(HUB)
     ):
-        problem = (
-            f"cannot bring up lab {lab.name}: another fleet's context has that name"
-        )
+        problem = f"cannot bring up lab {lab.name}: another context has that name"
         raise ConfigError(f"{problem}; use --name")

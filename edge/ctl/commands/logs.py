@@ -45,9 +45,7 @@ class Count(click.ParamType[int]):
 @click.option(
     "--timestamps", "-t", "has_times", is_flag=True, help="Show times in UTC."
 )
-@click.option(
-    "--raw", "is_raw", is_flag=True, help="Keep colours and control characters."
-)
+@click.option("--raw", "is_raw", is_flag=True, help="Keep control characters.")
 @click.option(
     "-l",
     "--label",

@@ -34,9 +34,7 @@ def certificate(opts: Chosen, name: str, folder: Path) -> None:
     with open_fleet(opts.context) as fleet:
         fleet.sync_trust()
         issued = viewing.let_in(fleet, name, folder)
-    terminal.tell(
-        f"{issued.certificate} is valid until {tables.moment(issued.ends_at)}"
-    )
+    terminal.tell(f"{issued.certificate} expires {tables.moment(issued.ends_at)}")
     terminal.tell(f"connect to {issued.broker} with {name}.crt, {name}.key, ca.crt")
 
 

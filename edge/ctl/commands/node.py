@@ -79,11 +79,7 @@ def label(
             terminal.tell(f"  warning: {warning}")
         if warnings and not yes and sys.stdin.isatty():
             click.confirm("Change the labels anyway?", abort=True, err=True)
-        _submit(
-            fleet,
-            changed,
-            lambda document: tables.labels(document.labels) or "no labels",
-        )
+        _submit(fleet, changed, lambda doc: tables.labels(doc.labels) or "no labels")
 
 
 @node.command()
@@ -198,11 +194,8 @@ def _set_scheduling(
     for device in _find(fleet, names):
         document = _next_document(fleet, device)
         document = approval.scheduled(document, scheduling, leave_data=leave_data)
-        before = device.node
-        if before and (before.scheduling, before.labels) == (
-            scheduling,
-            document.labels,
-        ):
+        old = device.node
+        if old and (old.scheduling, old.labels) == (scheduling, document.labels):
             terminal.tell(f"{device.name} is {scheduling} already")
         else:
             documents.append(document)
@@ -288,13 +281,11 @@ def _warn_if_suspicious(fleet: Fleet, device: Device) -> None:
         click.confirm("Approve it anyway?", abort=True, err=True)
 
 
-def _submit(
-    fleet: Fleet, documents: list[Node], describe: Callable[[Node], str]
-) -> None:
+def _submit(fleet: Fleet, documents: list[Node], result: Callable[[Node], str]) -> None:
     if documents:
         fleet.submit(*documents)
     for document in documents:
-        terminal.tell(f"{document.name}: {describe(document)}")
+        terminal.tell(f"{document.name}: {result(document)}")
 
 
 def _secrets_held_by(fleet: Fleet, devices: set[str]) -> list[str]:

@@ -80,9 +80,7 @@ def add(  # noqa: PLR0913 - one parameter for each option
     that do not know --host reject all trust updates while NAME has it.
     """
     if not (is_key(key) and can_seal(seal)):
-        raise ConfigError(
-            "cannot add an operator: --key and --seal must be public keys"
-        )
+        raise ConfigError("cannot add an operator: --key or --seal is invalid")
     limits = Scope(
         name=scope_name or (name if sites or labels else ""),
         sites=tuple(sorted(sites)),
@@ -132,9 +130,7 @@ def renew(opts: Chosen, name: str, root_key: Path | None) -> None:
 @operator.command()
 @click.argument("name")
 @click.option("--revoke-tokens", is_flag=True, help="Revoke its tokens and devices.")
-@click.option(
-    "--delete-deployments", is_flag=True, help="Delete what it deployed last."
-)
+@click.option("--delete-deployments", is_flag=True, help="Delete its deployments.")
 @root_key
 @shared
 def remove(
@@ -169,7 +165,7 @@ def remove(
             terminal.tell(f"  {line}")
         for line in signed.lines():
             terminal.tell(f"  it signed {line}")
-        _clean_up(fleet, signed, tokens=revoke_tokens, deployments=delete_deployments)
+        _undo(fleet, signed, tokens=revoke_tokens, deployments=delete_deployments)
 
 
 def _find_leftovers(fleet: Fleet, key: str) -> Leftovers | None:
@@ -209,9 +205,7 @@ def _certificate_lines(fleet: Fleet, removed: Operator) -> list[str]:
     return [*lines, viewing.EXTERNAL_BROKER] if lines else []
 
 
-def _clean_up(
-    fleet: Fleet, signed: Leftovers, *, tokens: bool, deployments: bool
-) -> None:
+def _undo(fleet: Fleet, signed: Leftovers, *, tokens: bool, deployments: bool) -> None:
     """Revoke and delete as the options ask; prompt on a terminal for the rest."""
     devices = counted(sum(map(len, signed.tokens.values())), "device")
     question = f"Revoke these tokens, and {devices} that joined with them?"

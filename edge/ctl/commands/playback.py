@@ -142,9 +142,7 @@ def _line(entry: Told) -> str:
     term = f" (term {entry.term})" if entry.term else ""
     subject = f"{entry.replica}{term}" if entry.replica else ""
     detail = entry.text
-    if (
-        entry.kind == "takeover"
-    ):  # the reason was shown when the device was declared dead
+    if entry.kind == "takeover":  # the `dead` event already gave the reason
         detail = detail.partition(" (")[0]
     text = ": ".join(each for each in (subject, detail) if each)
     return f"{entry.at:9.3f} s  {entry.node:<6}  {entry.kind:<9} {text}".rstrip()

@@ -70,7 +70,7 @@ def _serve(fleet: Fleet, node: str, body: Forward, connection: socket.socket) ->
         with calling.call(fleet, node, "port-forward", body) as stream:
             connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             threading.Thread(
-                target=_send_upstream, args=(connection, stream), daemon=True
+                target=_send, args=(connection, stream), daemon=True
             ).start()
             with suppress(OSError):
                 while (piece := stream.take()) is not None:
@@ -83,7 +83,7 @@ def _serve(fleet: Fleet, node: str, body: Forward, connection: socket.socket) ->
             connection.shutdown(socket.SHUT_RDWR)
 
 
-def _send_upstream(connection: socket.socket, stream: Stream) -> None:
+def _send(connection: socket.socket, stream: Stream) -> None:
     with suppress(OSError, EdgeError):
         while content := connection.recv(READ):
             stream.send(content)

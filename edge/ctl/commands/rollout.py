@@ -169,7 +169,7 @@ def _sign_action(opts: Chosen, name: str, action: Action, *, is_yes: bool) -> No
         terminal.tell(control.intent(stage, action, is_unproved=is_unproved))
         if not is_yes and sys.stdin.isatty():
             click.confirm(f"Sign this {action}?", abort=True, err=True)
-        document = _control_document(fleet, stage, action, is_unproved=is_unproved)
+        document = _control(fleet, stage, action, is_unproved=is_unproved)
         fleet.submit(document)
     terminal.tell(control.outcome(stage, action, is_unproved=is_unproved))
     if opts.is_json:
@@ -197,7 +197,7 @@ def _draft_rollback(fleet: Fleet, name: str, to: int | None, *, is_yes: bool) ->
     return drafting.draft(fleet, content, inputs, is_dry=False, is_yes=is_yes)
 
 
-def _control_document(
+def _control(
     fleet: Fleet, stage: Stage, action: Action, *, is_unproved: bool
 ) -> Control:
     """Return the next control document for a rollout."""

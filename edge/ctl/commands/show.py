@@ -49,9 +49,9 @@ def nodes(opts: Chosen, *, labels: Selectors, is_watched: bool) -> None:
         fleet.ask_ahead(begun=prefetched)
         fleet.sync_trust()
 
-        def fetch(last_etag: str, wait: float) -> tuple[Sequence[NodeRow] | None, str]:
-            rows, etag = fleet.hub.nodes_since(last_etag, wait)
-            if rows is not None and not last_etag:
+        def fetch(since: str, wait: float) -> tuple[Sequence[NodeRow] | None, str]:
+            rows, etag = fleet.hub.nodes_since(since, wait)
+            if rows is not None and not since:
                 _warn_unverified(fleet, rows)
                 _print_maintenance(fleet)
             return (None if rows is None else labelled(rows, labels)), etag
@@ -73,9 +73,9 @@ def deployments(opts: Chosen, *, is_watched: bool) -> None:
     with open_fleet(opts.context) as fleet:
 
         def fetch(
-            last_etag: str, wait: float
+            since: str, wait: float
         ) -> tuple[Sequence[dict[str, Any]] | None, str]:
-            rows, etag = fleet.hub.deployments_since(last_etag, wait)
+            rows, etag = fleet.hub.deployments_since(since, wait)
             return (None if rows is None else _deployment_rows(fleet, rows)), etag
 
         view = Listing(
@@ -96,11 +96,9 @@ def ps(opts: Chosen, deployment: str, *, labels: Selectors, is_watched: bool) ->
     """List replicas, of one deployment or of all."""
     with open_fleet(opts.context) as fleet:
 
-        def fetch(
-            last_etag: str, wait: float
-        ) -> tuple[Sequence[ReplicaRow] | None, str]:
-            rows, etag = fleet.hub.replicas_since(deployment, last_etag, wait)
-            if deployment and not rows and not last_etag:
+        def fetch(since: str, wait: float) -> tuple[Sequence[ReplicaRow] | None, str]:
+            rows, etag = fleet.hub.replicas_since(deployment, since, wait)
+            if deployment and not rows and not since:
                 _warn_unknown(fleet, deployment)
             if rows and labels:
                 nodes = {row.name for row in labelled(fleet.hub.nodes(), labels)}

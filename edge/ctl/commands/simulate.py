@@ -171,7 +171,5 @@ def _network_conditions(settings: Asked) -> Weather:
     delay = faults.seconds(least) if least else CLEAN.delay
     jitter = faults.seconds(most) - delay if sign else CLEAN.jitter
     if jitter < 0:
-        raise ConfigError(
-            f"cannot delay {settings.delay}: the maximum is below the minimum"
-        )
+        raise ConfigError(f"cannot delay {settings.delay}: the range is reversed")
     return Weather(loss=faults.share(settings.loss), delay=delay, jitter=jitter)

@@ -55,9 +55,7 @@ def token() -> None:
 @click.option("--hub", "hubs", multiple=True, help="Hub URL for devices; repeatable.")
 @click.option("--replaces", type=NAME, help="Revoke and replace this device.")
 @click.option("--yes", is_flag=True, help="Skip confirmation.")
-@click.option(
-    "--file", type=click.Path(path_type=Path), help="Write to a new private file."
-)
+@click.option("--file", type=click.Path(path_type=Path), help="New file to write.")
 @click.option(
     "--print-join-command",
     "as_command",
@@ -105,7 +103,7 @@ def create(  # noqa: PLR0913 - one parameter for each term of a voucher
             site, uses = site or replaced.site, 1
         if site is None:
             raise click.UsageError("Missing option '--site'.")
-        device_labels = approval.parse_labels(labels) or (
+        new_labels = approval.parse_labels(labels) or (
             replaced.labels if replaced else {}
         )
         seed = secrets.token_bytes(sealing.SEED_BYTES)
@@ -119,7 +117,7 @@ def create(  # noqa: PLR0913 - one parameter for each term of a voucher
             opens_at=now - OPENS_BEFORE,
             closes_at=now + expires,
             issued_at=now,
-            labels=device_labels,
+            labels=new_labels,
             approve=approve,
             scope=fleet.me.scope.name,
             replaces=replaces or "",
@@ -127,7 +125,7 @@ def create(  # noqa: PLR0913 - one parameter for each term of a voucher
         join = _join_file(fleet, voucher, seed, addresses)
         text = joinfile.render(join)
         if as_command:
-            offered = _available_packages(fleet, packages)
+            offered = _hub_packages(fleet, packages)
             text = join_command.render(text, join.hubs[0], offered) + "\n"
         with outlet.written(file, text, voucher.id):
             fleet.hand_in([voucher], [join.voucher])
@@ -199,9 +197,7 @@ def revoke(opts: Chosen, identity: str, *, yes: bool) -> None:
     terminal.tell(f"revoked token {identity} and {devices}")
 
 
-def _available_packages(
-    fleet: Fleet, folder: Path | None
-) -> Mapping[str, tuple[str, str]]:
+def _hub_packages(fleet: Fleet, folder: Path | None) -> Mapping[str, tuple[str, str]]:
     """Return the packages whose digests are known here, if the hub has them.
 
     Raises `ConfigError` before an unusable token is created.

@@ -260,7 +260,7 @@ class Fleet(Struct, kw_only=True):
         drafts, sealed, now = tuple(drafts), tuple(sealed), self.now()
         refuse_unknown(drafts, self.hub)
         for document, data in zip(drafts, sealed, strict=True):
-            _check_before_submit(data, self.ledger, now, document)
+            _precheck(data, self.ledger, now, document)
         self.memory.reserve(*drafts)
         results = self.hub.post(sealed)
         for data in sealed:
@@ -361,9 +361,7 @@ def _normalise_url(url: str) -> str:
     return str(web.address(url, port=PORT))
 
 
-def _check_before_submit(
-    data: bytes, ledger: Ledger, now: float, document: Document
-) -> None:
+def _precheck(data: bytes, ledger: Ledger, now: float, document: Document) -> None:
     """Reject locally what hub and devices would reject, before a version is used up."""
     if ledger.is_hidden(document.stream):
         problem = f"cannot sign {document.stream}: the hub lacks its newest version"

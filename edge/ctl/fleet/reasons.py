@@ -201,10 +201,7 @@ def _steps(events: Iterable[Event]) -> tuple[Step, ...]:
     """Return events as steps, without repetitions."""
     unique: dict[tuple[str, str], Step] = {}
     for event in events:
-        by, text = (
-            event.node if _is_from_device(event) else "hub",
-            _describe_event(event),
-        )
+        by, text = event.node if _is_from_device(event) else "hub", _event_text(event)
         unique.pop((by, text), None)
         unique[by, text] = Step(at=happened_at(event), by=by, text=text)
     steps = tuple(unique.values())
@@ -214,7 +211,7 @@ def _steps(events: Iterable[Event]) -> tuple[Step, ...]:
     return (*first, *steps[len(first) :][-(STEPS_MAX - FIRST_STEPS) :])
 
 
-def _describe_event(event: Event) -> str:
+def _event_text(event: Event) -> str:
     """Format an event's kind, peer, text and operator, without repeating any."""
     whom = event.peer if event.peer not in event.text else ""
     what = f"{event.kind} {whom}".rstrip()

@@ -122,9 +122,7 @@ def is_ours(peer: socket.socket) -> bool:
 def _request_value(address: Path, request: keyring.AnyRequest) -> str:
     answer = _request(address, request)
     if answer is None:
-        raise ConfigError(
-            "cannot use the key agent: it exited; run `edgectl key unlock`"
-        )
+        raise ConfigError("cannot use the agent: it exited; run `edgectl key unlock`")
     if answer.problem:
         raise ConfigError(answer.problem)
     return answer.value

@@ -318,7 +318,7 @@ class Hub:
     def check_broker(self) -> tuple[BrokerCheck, ...]:
         """Ask the hub to test its broker, which takes some seconds."""
         self.counters()  # renews the session
-        path, signed = "/v1/broker/checks", self._auth_headers({})
+        path, signed = "/v1/broker/checks", self._with_auth({})
         reply = self._connection.send("POST", path, None, signed, CHECKED_WITHIN)
         if reply.status == NOT_FOUND:
             raise _too_old("broker checks")
@@ -337,11 +337,11 @@ class Hub:
         """Return the endless event stream of a live dashboard page."""
         self._token = self._token or self._cached_token() or self._log_in()
         reply, chunks = self._connection.stream(
-            path, self._auth_headers({}), silence=SILENCE
+            path, self._with_auth({}), silence=SILENCE
         )
         if reply.status == UNAUTHORISED:
             self._token = self._log_in()
-            signed = self._auth_headers({})
+            signed = self._with_auth({})
             reply, chunks = self._connection.stream(path, signed, silence=SILENCE)
         _require_ok(reply)
         return chunks
@@ -386,10 +386,10 @@ class Hub:
         body = msgspec.json.encode(Outbound(frames=tuple(frames)))
         path = f"/v1/nodes/{quote(node, safe='')}/calls"
         self._token = self._token or self._cached_token() or self._log_in()
-        reply = self._connection.post(path, body, self._auth_headers(None))
+        reply = self._connection.post(path, body, self._with_auth(None))
         if reply.status == UNAUTHORISED:
             self._token = self._log_in()
-            reply = self._connection.post(path, body, self._auth_headers(None))
+            reply = self._connection.post(path, body, self._with_auth(None))
         _require_ok(reply)
 
     def hear(self, node: str, call: bytes, after: int, wait: float) -> Inbound:
@@ -421,20 +421,20 @@ class Hub:
     ) -> Reply:
         """Send an authenticated GET; log in again once if the session has expired."""
         self._token = self._token or self._cached_token() or self._log_in()
-        reply = self._connection.get(path, self._auth_headers(headers), wait=wait)
+        reply = self._connection.get(path, self._with_auth(headers), wait=wait)
         if reply.status == UNAUTHORISED:
             self._token = self._log_in()
-            reply = self._connection.get(path, self._auth_headers(headers), wait=wait)
+            reply = self._connection.get(path, self._with_auth(headers), wait=wait)
         return reply
 
     def _send(self, method: str, path: str, body: bytes | None) -> Reply:
         """Send a change that needs a session but no signature."""
         self._get("/v1/links")  # renews the session, so that nothing is sent twice
         return _require_ok(
-            self._connection.send(method, path, body, self._auth_headers({}))
+            self._connection.send(method, path, body, self._with_auth({}))
         )
 
-    def _auth_headers(self, headers: dict[str, str] | None) -> dict[str, str]:
+    def _with_auth(self, headers: dict[str, str] | None) -> dict[str, str]:
         return {**(headers or {}), "Authorization": f"Bearer {self._token}"}
 
     def _cached_token(self) -> str:

@@ -97,9 +97,7 @@ def _check_service(deployments: Fleet, service: str, called: Rows) -> Finding:
     owner, _, name = service.partition("/")
     workloads = deployments[owner].workloads
     is_probed = any(each.health for each in workloads if each.name == name)
-    advice = (
-        f"it has no health check: see `edgectl logs {service}` for whether it listens"
-    )
+    advice = f"it has no health check: `edgectl logs {service}` may show if it listens"
     text = f"healthy: {_format_locations(healthy)}{others}"
     return fine("service", text, "" if is_probed else advice)
 

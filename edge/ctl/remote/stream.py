@@ -66,15 +66,11 @@ class Stream:
         self._pieces: deque[bytes] = deque()
         self._end: End | None = None
         self._failure: EdgeError | None = None
-        self._send_lock = (
-            threading.Lock()
-        )  # frames are numbered and must be sent in order
-        self._changed = (
-            threading.Condition()
-        )  # acquire after the send lock, never before
+        self._send_lock = threading.Lock()  # numbered frames must be sent in order
+        self._changed = threading.Condition()  # acquire only after the send lock
         self._keepalive_at = time.monotonic() + FIRST_ALIVE
         self._receiver = threading.Thread(
-            target=self._receive_loop, name="call", daemon=True
+            target=self._receive, name="call", daemon=True
         )
         self._receiver.start()
 
@@ -163,7 +159,7 @@ class Stream:
             code = Exit.NOT_ALLOWED if is_refusal else Exit.FAILURE
             raise Ended(code, f"{self._wire.node}: {self._end.problem}")
 
-    def _receive_loop(self) -> None:
+    def _receive(self) -> None:
         """Receive frames until the call ends."""
         try:
             while not self.is_over:
@@ -177,9 +173,7 @@ class Stream:
         finally:
             with self._changed:
                 if not self.is_over:  # Python prints the traceback
-                    self._failure = WireError(
-                        "cannot continue: this is a bug in edgectl"
-                    )
+                    self._failure = WireError("cannot continue: a bug in edgectl")
                 self._changed.notify_all()
 
     def _send_keepalive(self) -> None:

@@ -127,9 +127,7 @@ def _wait(peer: _socket.socket) -> int:
         if number != signal.SIGTSTP:
             peer.send(bytes([number]))
             return
-        peer.send(
-            bytes([signal.SIGSTOP])
-        )  # without a terminal, the server ignores TSTP
+        peer.send(bytes([signal.SIGSTOP]))  # TSTP needs a terminal, which it lacks
         os.kill(os.getpid(), signal.SIGSTOP)
         peer.send(bytes([signal.SIGCONT]))
 

@@ -27,7 +27,9 @@ COMMANDS = ("deploy", "describe", "plan", "show", "why")
 LOADED = (
     *(f"edge.ctl.commands.{name}" for name in COMMANDS),
     # Modules that a deploy otherwise imports while it waits for the hub.
-    *(f"edge.ctl.deploy.{name}" for name in ("delivery", "manifests", "watch")),
+    "edge.ctl.deploy.delivery",
+    "edge.ctl.deploy.manifests",
+    "edge.ctl.deploy.watch",
 )
 LOOK_EVERY = 60.0
 """Seconds between checks that the key agent is still running."""

@@ -12,7 +12,7 @@ from edge.errors import ConfigError, WireError
 from edge.remote.bodies import Landing
 from node.containers.podman_api import NOT_FOUND
 from node.remote.podman import podman_stream
-from node.remote.podman.podman_stream import CHUNK, PodmanRequest, PodmanStream
+from node.remote.podman.podman_stream import CHUNK, PodmanStream, StreamingRequest
 
 FOLDER_MODE = 1 << 31  # the directory bit of Go's file modes
 STAT = "x-docker-container-path-stat"
@@ -44,9 +44,7 @@ class Archives(msgspec.Struct, frozen=True):
         """Stream an archive into a folder; return the number of bytes sent."""
         size = 0
         with closing(await self._request("PUT", folder)) as target:
-            with suppress(
-                ConnectionError
-            ):  # Podman's response explains why it stopped reading
+            with suppress(ConnectionError):  # the response says why Podman stopped
                 async for part in parts:
                     size += len(part)
                     await target.send(part)
@@ -78,7 +76,7 @@ class Archives(msgspec.Struct, frozen=True):
         if self.root:  # ".." ends at the root
             path = posixpath.normpath(self.root + posixpath.normpath(path))
         endpoint = f"/containers/{self.container}/archive"
-        request = PodmanRequest(verb=verb, path=endpoint, query={"path": path})
+        request = StreamingRequest(verb=verb, path=endpoint, query={"path": path})
         return await podman_stream.ask(self.podman, request)
 
     def _missing(self, path: str) -> ConfigError:

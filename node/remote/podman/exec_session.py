@@ -16,7 +16,7 @@ from edge.remote.bodies import Execute, Size
 from node.containers import podman_api
 from node.containers.podman_api import Call, PodmanApi
 from node.remote.podman import podman_stream
-from node.remote.podman.podman_stream import PodmanRequest, PodmanStream
+from node.remote.podman.podman_stream import PodmanStream, StreamingRequest
 
 UNTYPED = ",".join(["ctrl-_"] * 16)
 """An unlikely sequence: Podman's default, Ctrl-P Ctrl-Q, is used in every shell."""
@@ -42,7 +42,7 @@ class ExecSession:
     async def start(self) -> asyncio.StreamReader:
         """Start the command and return the reader for its output."""
         body = {"Detach": False, "Tty": self._terminal is not None}
-        request = PodmanRequest(
+        request = StreamingRequest(
             verb="POST",
             path=f"/exec/{self._name}/start",
             headers={"Connection": "Upgrade", "Upgrade": "tcp"},

@@ -20,7 +20,7 @@ HEAD_END = b"\r\n\r\n"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class PodmanRequest:
+class StreamingRequest:
     """An HTTP request to Podman; a PUT with ``body`` None streams an archive."""
 
     verb: str
@@ -80,7 +80,7 @@ class PodmanStream:
         self.writer.close()
 
 
-async def ask(podman: str, request: PodmanRequest) -> PodmanStream:
+async def ask(podman: str, request: StreamingRequest) -> PodmanStream:
     """Send a request and return its connection; an archive body is sent later."""
     path = f"/v{VERSION}/libpod{quote(request.path)}?{urlencode(request.query)}"
     is_whole = request.body is not None or request.verb != "PUT"

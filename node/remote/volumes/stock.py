@@ -29,9 +29,7 @@ async def tell(call: RemoteCall, stream: Stream) -> None:
     existing = {
         OfVolume(deployment=e.deployment, volume=e.volume) for e in inventory.stored()
     }
-    can_count = (
-        bool(existing) and not context.carriers
-    )  # Podman would wait for their copies
+    can_count = bool(existing) and not context.carriers  # copies would block Podman
     sizes = await _sizes(context) if can_count and request.has_sizes else {}
     volumes = tuple(
         KeptVolume(
