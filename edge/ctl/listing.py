@@ -1,0 +1,107 @@
+"""Prints a table of hub rows once, or continuously with ``--watch``.
+
+On a terminal the table is redrawn in place. Otherwise each new or changed row is
+printed, so that the output can be read line by line.
+"""
+
+import sys
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Any, Generic, TypeVar
+
+import click
+
+from edge.ctl.options import Chosen
+from edge.ctl.output import live, terminal
+
+Row = TypeVar("Row")
+Ask = Callable[[str, float], tuple[Sequence[Row] | None, str]]
+"""Takes an ETag and seconds to wait; returns rows (None if unchanged) and ETag."""
+RESTLESS = frozenset({"last_seen"})
+"""Fields whose changes ``--watch`` ignores."""
+WATCH = click.option(
+    "--watch", "-w", "is_watched", is_flag=True, help="Watch for changes until Ctrl-C."
+)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Listing(Generic[Row]):
+    """How to fetch rows, and how to format them as data and as a table."""
+
+    ask: Ask[Row]
+    data: Callable[[Row], Mapping[str, Any]]
+    table: Callable[[Sequence[Row]], str]
+    """Formats a header line and one line for each row."""
+    key: tuple[str, ...]
+    """The fields that identify a row."""
+
+
+def show(opts: Chosen, listing: Listing[Row], *, is_watched: bool) -> None:
+    """Print the rows, then keep printing changes if ``is_watched``."""
+    if is_watched:
+        _watch(opts, listing)
+        return
+    rows, _ = listing.ask("", 0.0)
+    assert rows is not None  # noqa: S101 - None needs an ETag in the request
+    if opts.is_json:
+        terminal.show(opts.data([listing.data(row) for row in rows]))
+    else:
+        terminal.show(listing.table(rows))
+
+
+def news(
+    before: Mapping[object, object], after: Mapping[object, object]
+) -> tuple[list[object], list[object]]:
+    """Return the keys of new or changed rows, and those of removed rows."""
+    changed = [key for key, row in after.items() if before.get(key) != row]
+    return changed, [key for key in before if key not in after]
+
+
+def _watch(opts: Chosen, listing: Listing[Row]) -> None:
+    from edge.ctl.deploy.watch import POLL_FOR, REDRAW_EVERY, Watch
+
+    watch = Watch(listing.ask, None)
+    is_drawn = sys.stdout.isatty() and not opts.is_json
+    screen = live.Screen(sys.stdout) if is_drawn else None
+    log = _ChangeLog(opts, listing)
+    rows: Sequence[Row] | None = None
+    while True:
+        update = watch.look(REDRAW_EVERY if screen else POLL_FOR)
+        rows = rows if update is None else update
+        if screen and rows is not None:
+            screen.show(listing.table(rows).split("\n"), ())
+        elif update is not None:
+            log.show(update)
+
+
+class _ChangeLog(Generic[Row]):
+    """Prints each row to stdout when it is new or changed."""
+
+    def __init__(self, opts: Chosen, listing: Listing[Row]) -> None:
+        self._chosen = opts
+        self._listing = listing
+        self._seen: dict[object, object] | None = None
+
+    def show(self, rows: Sequence[Row]) -> None:
+        """Print the changed rows, and the header the first time."""
+        listing, known = self._listing, {self._key(row): row for row in rows}
+        after = {key: self._stable_fields(row) for key, row in known.items()}
+        changed, removed = news(self._seen or {}, after)
+        titles, *lines = listing.table(rows).split("\n")
+        if self._seen is None and not self._chosen.is_json:
+            terminal.show(titles)
+        line_by_key = dict(zip(map(self._key, rows), lines, strict=True))
+        for key in changed:
+            data = self._chosen.line(listing.data(known[key]))
+            terminal.show(data if self._chosen.is_json else line_by_key[key])
+        for key in removed:
+            terminal.tell(f"{key} was removed")
+        self._seen = after
+
+    def _key(self, row: Row) -> object:
+        data = self._listing.data(row)
+        return "/".join(str(data[field]) for field in self._listing.key)
+
+    def _stable_fields(self, row: Row) -> object:
+        data = self._listing.data(row).items()
+        return {name: value for name, value in data if name not in RESTLESS}
