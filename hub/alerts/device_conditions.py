@@ -7,6 +7,7 @@ the clock that it had.
 from collections.abc import Iterator
 
 from edge import placement
+from edge.health_rules import CLOCK_ADVICE, CLOCK_SKEW_MAX, DAY, disk_advice
 from edge.legible import few
 from edge.model import MIB, WELL
 from edge.names import deployment_of
@@ -14,7 +15,6 @@ from hub.alerts.shapes import Finding
 from hub.alerts.situation import Situation
 from hub.fleet.devices import Standing
 
-DAY = 86_400.0
 GONE_AFTER = {"dead": 60.0, "offline": 300.0}
 """Seconds until a device counts as gone. Neighbours that call it dead have looked;
 where nobody says anything it may start again, or its uplink be down for a moment."""
@@ -27,8 +27,8 @@ DISK_GOOD = 1.5
 """Times as much has to be free for it to be well again."""
 RETURNS_MAX, RESTARTS_MAX = 6, 5
 """In an hour. A person who tries something starts a device two or three times."""
-CLOCK_WRONG, CLOCK_GOOD = 60.0, 10.0
-"""Seconds. Join tokens are cut with five minutes to spare, logs are read together."""
+CLOCK_GOOD = 10.0
+"""Seconds of clock skew below which the alert ends."""
 CLOCK_AFTER = 600.0
 """Seconds: after a start without a battery-backed clock NTP needs a moment."""
 
@@ -98,7 +98,7 @@ def disks(seen: Situation) -> Iterator[Finding]:
             subject=name,
             site=standing.site,
             text=f"the disk of {name} has {free} of {facts.disk_total // MIB} MiB left",
-            advice=f"`podman system df -v` on {name} shows what takes it",
+            advice=disk_advice(name),
             is_lasting=facts.disk >= low or not standing.is_reporting,
         )
 
@@ -148,9 +148,9 @@ def clocks(seen: Situation) -> Iterator[Finding]:
             subject=standing.name,
             site=standing.site,
             text=f"the clock of {standing.name} is {said} {side}",
-            advice=f"on {standing.name}: timedatectl set-ntp true",
+            advice=f"on {standing.name}: {CLOCK_ADVICE}",
             after=CLOCK_AFTER,
-            is_lasting=abs(ahead) < CLOCK_WRONG or not standing.is_reporting,
+            is_lasting=abs(ahead) < CLOCK_SKEW_MAX or not standing.is_reporting,
         )
 
 

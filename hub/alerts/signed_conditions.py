@@ -2,15 +2,14 @@
 
 from collections.abc import Iterator
 
+from edge import health_rules
+from edge.health_rules import DAY, format_expiry
 from edge.legible import few
 from edge.trust.devices import VIEWER_PREFIX
 from hub.alerts.shapes import Finding
 from hub.alerts.situation import Situation
 from hub.keys.enrolment import Issued
 
-DAY = 86_400.0
-KEY_ENDS = 30 * DAY
-"""Seconds before the end of an operator's key; `edgectl doctor` warns as early."""
 VIEWER_ENDS = 14 * DAY
 DEVICE_ENDS = 0.25
 """Of a certificate's life. Devices renew with a third left, and try again since."""
@@ -32,7 +31,7 @@ def certificates(seen: Situation) -> Iterator[Finding]:
                 kind="certificate-ending",
                 subject=standing.name,
                 site=standing.site,
-                text=f"the certificate of {standing.name} {_ends(left)}: not renewed",
+                text=f"the certificate of {standing.name} {format_expiry(left)}: not renewed",
                 advice=f"{where}: edge-node status, then journalctl -u edge-node",
                 after=STUCK_AFTER,
                 is_lasting=not standing.is_reporting,  # it renews when it is back
@@ -47,7 +46,7 @@ def certificates(seen: Situation) -> Iterator[Finding]:
             yield Finding(
                 kind="certificate-ending",
                 subject=f"dashboard {name}",
-                text=f"the certificate of dashboard {name} {_ends(left)}",
+                text=f"the certificate of dashboard {name} {format_expiry(left)}",
                 advice=f"edgectl mqtt certificate {name}",
             )
 
@@ -56,13 +55,15 @@ def keys(seen: Situation) -> Iterator[Finding]:
     """Yield operators whose key ends soon: they could sign nothing then."""
     trust = seen.view.ledger.trust
     for each in trust.operators if trust else ():
-        left = each.expires_at - seen.now
-        if left < KEY_ENDS:
+        diagnosis = health_rules.check_operator_key(
+            each.name, each.expires_at - seen.now
+        )
+        if diagnosis:
             yield Finding(
                 kind="certificate-ending",
                 subject=f"operator {each.name}",
-                text=f"the key of operator {each.name} {_ends(left)}",
-                advice=f"edgectl operator renew {each.name}, where the root key is",
+                text=diagnosis.summary,
+                advice=diagnosis.advice,
             )
 
 
@@ -100,15 +101,17 @@ def secrets(seen: Situation) -> Iterator[Finding]:
         for full in sorted(f"{deployment.name}/{name}" for name in names):
             if full in open_to:
                 continue
-            is_set = full in ledger.secrets
-            never = f"edgectl secret set {full} --from-file FILE"
+            text, advice = (
+                f"secret {full} is sealed for no device",
+                "edgectl secret sync",
+            )
+            if full not in ledger.secrets:
+                text, advice = health_rules.missing_secret(full)
             yield Finding(
                 kind="secret-unsealed",
                 subject=full,
-                text=f"secret {full} is sealed for no device"
-                if is_set
-                else f"secret {full} is used and was never set",
-                advice="edgectl secret sync" if is_set else never,
+                text=text,
+                advice=advice,
                 after=STUCK_AFTER,
             )
 
@@ -120,11 +123,3 @@ def _sealed(seen: Situation, device: str) -> frozenset[str]:
 def _newest(seen: Situation, subject: str) -> Issued | None:
     found = seen.view.issued.get(subject, ())
     return max(found, key=lambda each: each.not_after, default=None)
-
-
-def _ends(left: float) -> str:
-    """Return when something ends; days only, or each look would say another thing."""
-    days = int(abs(left) // DAY)
-    if left <= 0:
-        return "has ended"
-    return f"ends in {days} days" if days > 1 else "ends within two days"

@@ -9,6 +9,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 
 from msgspec import Struct, field
 
+from edge import health_rules
 from edge.api.alerts import AlertRow
 from edge.api.broker import BrokerCheck
 from edge.api.hub import Event, HubRow
@@ -18,15 +19,13 @@ from edge.ctl.output import tables
 from edge.ctl.output.findings import Finding, fine, problem, warning
 from edge.documents import schemas
 from edge.documents.voices import PLAN_MEMBERS_MAX
+from edge.health_rules import CLOCK_ADVICE, CLOCK_SKEW_MAX, DAY
 from edge.legible import counted, few
 from edge.mqtt.events import TOO_OLD
 from edge.placement.left_behind import LeftBehind
 from edge.services import firewalls
 
-DAY = 86400.0
-KEY_WARNED = 30 * DAY  # seconds before an operator's key ends
 CERTIFICATE_WARNED = 14 * DAY  # the hub renews its own long before
-CLOCK_WARNED = 60.0  # seconds; join tokens are cut with five minutes to spare
 NAMED_MAX = 5
 
 
@@ -77,14 +76,11 @@ def examine(picture: Picture) -> tuple[Finding, ...]:
 
 def _key(picture: Picture) -> Iterator[Finding]:
     name, ends = picture.operator, picture.key_ends_at
-    advice = f"edgectl operator renew {name}, where the root key is"
     if ends is None:
         text = "root names no operator with this machine's key"
         yield problem("key", text, "edgectl operator add, where the root key is")
-    elif ends <= picture.now:
-        yield problem("key", f"{name}'s key ended {_days(picture.now - ends)}", advice)
-    elif ends <= picture.now + KEY_WARNED:
-        yield warning("key", f"{name}'s key ends {_days(ends - picture.now)}", advice)
+    elif diagnosis := health_rules.check_operator_key(name, ends - picture.now):
+        yield (problem if ends <= picture.now else warning)("key", *diagnosis)
     else:
         yield fine("key", f"{name} may sign for {_days(ends - picture.now)}")
 
@@ -125,10 +121,10 @@ def _clock(picture: Picture) -> Iterator[Finding]:
     if picture.hub_clock is None:
         return
     apart = picture.hub_clock - picture.now
-    if abs(apart) > CLOCK_WARNED:
+    if abs(apart) > CLOCK_SKEW_MAX:
         side = "ahead of" if apart > 0 else "behind"
         text = f"the hub's is {abs(apart):.0f} s {side} this machine's"
-        yield warning("clock", text, "set the wrong one: timedatectl set-ntp true")
+        yield warning("clock", text, f"on the machine that is wrong: {CLOCK_ADVICE}")
     else:
         yield fine("clock", "hub and this machine agree")
 
@@ -212,8 +208,7 @@ def _disks(picture: Picture) -> Iterator[Finding]:
     """Name devices whose disk is full: what runs there may fail any moment."""
     full = [(row.name, tables.fullness(row)) for row in picture.nodes]
     for name, what in [each for each in full if each[1]][:NAMED_MAX]:
-        step = f"`podman system df -v` on {name} shows what takes it"
-        yield problem("devices", f"{name}: {what}", step)
+        yield problem("devices", f"{name}: {what}", health_rules.disk_advice(name))
 
 
 def _alerts(picture: Picture) -> Iterator[Finding]:
@@ -333,8 +328,7 @@ def _refusals(picture: Picture) -> Iterator[Finding]:
 
 def _secrets(picture: Picture) -> Iterator[Finding]:
     for name in picture.missing_secrets:
-        step = f"edgectl secret set {name} --from-file FILE"
-        yield problem("secrets", f"{name} is used and was never set", step)
+        yield problem("secrets", *health_rules.missing_secret(name))
     for name, devices in sorted(picture.lacking_secrets.items()):
         text = f"{name} is not sealed to {_named(devices)}"
         yield problem("secrets", text, "edgectl secret sync")

@@ -7,7 +7,7 @@ from msgspec.structs import replace
 
 from edge.legible import counted
 from hub.dashboard.pages.asked import ROWS, Asked
-from hub.dashboard.parts import called, needs, settled, verdict
+from hub.dashboard.parts import needs, settled, verdict
 from hub.dashboard.parts.needs import Need
 from hub.dashboard.parts.settled import Settled
 from hub.dashboard.parts.times import HubClock
@@ -99,7 +99,7 @@ def page(picture: Picture, asked: Asked, clock: HubClock) -> FleetPage:
     drawn = tiles
     if len(tiles) > SITES_MAX:
         drawn = [each for each in tiles if each.sign != "ok" or asked.is_filtered]
-    needed = called.joined(needs.of(picture), picture)
+    needed = needs.joined(needs.of(picture), picture)
     every = len({each.site for each in devices})
     return FleetPage(
         verdict=verdict.of(picture),

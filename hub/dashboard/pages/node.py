@@ -9,7 +9,7 @@ from edge.legible import counted, few
 from edge.model import Facts
 from edge.names import NodeName
 from hub.api import rows
-from hub.dashboard.parts import called, charts, happened
+from hub.dashboard.parts import charts, happened, needs
 from hub.dashboard.parts.charts import Chart
 from hub.dashboard.parts.happened import Told
 from hub.dashboard.parts.needs import Need
@@ -85,7 +85,7 @@ def page(picture: Picture, name: str, clock: HubClock) -> NodePage | None:
         title=f"{name} {TITLES.get(line.word, f'is {line.word}')}.",
         text=tuple(_balance(line)),
         reason=sentence(line.reason),
-        needs=called.at(picture, line.site, {name}),
+        needs=needs.at(picture, line.site, {name}),
         work=tuple(_work(line, _seconds(picture, line), clock)),
         events=happened.at_node(picture.backdrop.events, name, EVENTS_MAX),
         charts=drawn if any("L" in each.line for each in drawn) else (),

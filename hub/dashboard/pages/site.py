@@ -8,7 +8,7 @@ from edge.legible import counted, few
 from edge.names import NodeName, Slot
 from hub.api.not_taken_over import Left, TakeoverInput
 from hub.dashboard.pages.asked import Asked
-from hub.dashboard.parts import called, callers, mesh, score
+from hub.dashboard.parts import callers, mesh, needs, score
 from hub.dashboard.parts.callers import Called, Way
 from hub.dashboard.parts.mesh import Mesh
 from hub.dashboard.parts.needs import Need
@@ -67,7 +67,7 @@ def page(picture: Picture, name: str, asked: Asked) -> SitePage | None:
         title=_title(name, devices),
         text=_text(devices),
         tab="plays" if worst == "ok" else f"{count} {worst}",
-        needs=called.at(picture, name, {each.name for each in devices}),
+        needs=needs.at(picture, name, {each.name for each in devices}),
         mesh=mesh.of(devices, picture.rollouts.fleet.standings, _gone(picture, name)),
         score=_score(picture, name),
         outlook=_outlook(picture, name, devices),

@@ -1,14 +1,20 @@
-from hub.dashboard.parts import needs
+from typing import Any
+
+import pytest
+
+from edge.api.alerts import AlertRow
+from hub.dashboard.parts import needs, verdict
+from hub.dashboard.parts.needs import Need
 from hub.dashboard.seen import picture
-from hub.dashboard.seen.picture import Backdrop
-from tests.support import corner_shops, staged
-from tests.support.corner_shops import STORE, Shops, at
+from hub.dashboard.seen.picture import Backdrop, Picture
+from tests.support import builders, corner_shops, staged
+from tests.support.corner_shops import NOW, STORE, Shops, at
 
 
 def told(shops: Shops) -> list[tuple[str, str, str]]:
     """Sign, title and text of each need."""
-    seen = picture.fold(shops.state, Backdrop(), shops.now)
-    return [(each.sign, each.title, each.text) for each in needs.of(seen)]
+    snapshot = picture.fold(shops.state, Backdrop(), shops.now)
+    return [(each.sign, each.title, each.text) for each in needs.of(snapshot)]
 
 
 def test_the_worst_comes_first_each_with_its_cause() -> None:
@@ -66,5 +72,120 @@ def test_a_rollout_that_waits_for_a_word_is_a_need() -> None:
     hub = staged.rolling()
     hub.fail(2, staged.N1)
     hub.decide()
-    seen = picture.fold(hub.state, Backdrop(), hub.now)
-    assert needs.of(seen) == ()  # it goes back by itself
+    snapshot = picture.fold(hub.state, Backdrop(), hub.now)
+    assert needs.of(snapshot) == ()  # it goes back by itself
+
+
+LOST = "store-7-till-2"
+WELL = "store-1-till-1"
+
+
+def alert(kind: str, text: str, *subjects: str, **changes: Any) -> AlertRow:
+    """Something that is wrong for an hour."""
+    fields = {"began_at": NOW - 3600, "count": len(subjects), **changes}
+    return AlertRow(id=kind, kind=kind, text=text, subjects=subjects, **fields)
+
+
+def disk(device: str) -> AlertRow:
+    """A disk that fills, as the hub says it."""
+    text = f"the disk of {device} has 90 of 4096 MiB left"
+    advice = f"`podman system df -v` on {device} shows what takes it"
+    site = device.rpartition("-till")[0]
+    return alert("disk-filling", text, device, advice=advice, sites=(site,))
+
+
+def seen(*alerts: AlertRow, shops: Shops | None = None) -> Picture:
+    """The afternoon of the design, with alerts."""
+    known = shops or corner_shops.troubled()
+    return picture.fold(known.state, Backdrop(alerts=alerts), NOW)
+
+
+def added(*alerts: AlertRow, shops: Shops | None = None) -> list[Need]:
+    """What needs a person because of alerts alone."""
+    known = seen(*alerts, shops=shops)
+    found = needs.of(known)
+    return [each for each in needs.joined(found, known) if each not in found]
+
+
+def working(site: str, shops: Shops) -> Shops:
+    """Let somebody work at a site for two hours."""
+    shops.take(builders.maintenance(site=site, until=NOW + 7200))
+    return shops
+
+
+def test_an_alert_needs_a_person_with_its_cause_and_next_step() -> None:
+    """Amber: everybody is served."""
+    (found,) = added(disk(WELL))
+    assert (found.sign, found.href) == ("look", f"/nodes/{WELL}")
+    assert found.title == f"The disk of {WELL} has 90 of 4096 MiB left"
+    assert found.advice == f"`podman system df -v` on {WELL} shows what takes it."
+    assert added() == []  # it leaves when it ended
+
+
+def test_a_device_with_a_need_and_an_alert_is_there_once() -> None:
+    """Its disk may be why it died."""
+    (found,) = added(disk(LOST))
+    assert (found.sign, found.title) == ("down", f"{LOST} is dead")
+    assert found.text.endswith(
+        f"Look at its power and network. The disk of {LOST} has 90 of 4096 MiB left."
+    )
+
+
+@pytest.mark.parametrize(
+    ("kind", "subject"),
+    [
+        ("device-gone", LOST),
+        ("device-gone", WELL),  # is back, and its alert has not ended yet
+        ("flapping", "signs/player@store-3-display-1 on store-3-display-1"),
+    ],
+)
+def test_what_the_page_says_itself_is_not_said_again(kind: str, subject: str) -> None:
+    """People would look for a second cause."""
+    assert added(alert(kind, f"{subject} is wrong", subject)) == []
+
+
+def test_what_is_about_no_device_leads_where_it_helps() -> None:
+    """A rollout, a secret, a key."""
+    why = "revision 8 of signs failed and was taken back: it exits"
+    stuck = alert("rollout-stuck", why, "signs", advice="edgectl rollout status signs")
+    unset = alert("secret-unsealed", "secret tills/pin is used", "tills/pin")
+    key = alert(
+        "certificate-ending",
+        "the key of operator anna ends in 9 days",
+        "operator anna",
+        advice="edgectl operator renew anna, where the root key is",
+    )
+    found = {each.href: each for each in added(stuck, unset, key)}
+    assert found.keys() == {"/deployments/signs", "/deployments/tills", ""}
+    rollout = found["/deployments/signs"]
+    assert rollout.title == "Revision 8 of signs failed and was taken back"
+    assert (rollout.text, rollout.advice) == (
+        "It exits.",
+        "`edgectl rollout status signs`",
+    )
+    assert found[""].advice == "`edgectl operator renew anna`, where the root key is"
+
+
+def test_where_somebody_works_nobody_else_is_called() -> None:
+    """The headline counts what nobody expects to be down."""
+    shops = working("store-7", corner_shops.troubled())
+    known = seen(disk(LOST), disk(WELL), shops=shops)
+    titles = [each.title for each in needs.joined(needs.of(known), known)]
+    assert not any("store-7" in each for each in titles)
+    assert any(WELL in each for each in titles)
+    headline = verdict.of(known)
+    assert headline.title == "Everybody plays but 1."
+    assert "2 are down, 1 of them where somebody works" in headline.text
+
+
+def test_a_page_of_a_site_or_device_has_what_is_said_of_it() -> None:
+    """And who works there, until when."""
+    known = seen(disk(LOST), disk(WELL))
+    assert [each.href for each in needs.at(known, "store-1", {WELL})] == [
+        f"/nodes/{WELL}"
+    ]
+    known = seen(shops=working("store-7", corner_shops.troubled()))
+    (works,) = needs.at(known, "store-7", {LOST})
+    assert works.sign == "rest"
+    assert works.title == "Somebody works at store-7 until 16:14"
+    assert works.advice == "`edgectl maintenance store-7 --end`"
