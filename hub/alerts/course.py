@@ -11,11 +11,12 @@ A machine without a clock: `step` takes what is found at ``now`` and returns the
 state. Only the book outlives the hub; the times begin anew after a start.
 """
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
+from types import MappingProxyType
 
 from msgspec import Struct, field, structs
 
-from hub.alerts import wording
+from edge.legible import few
 from hub.alerts.shapes import Alert, Book, Finding, Kind
 
 CLEAR_AFTER = 120.0
@@ -28,6 +29,26 @@ GATHER_FOR = 30.0
 ENDED_MAX = 100
 
 Key = tuple[Kind, str]
+MANY: Mapping[Kind, tuple[str, str]] = MappingProxyType(
+    {
+        "device-gone": (
+            "devices are dead or not heard of, and nobody else runs what they had",
+            "edgectl get nodes",
+        ),
+        "work-unplaced": ("replicas have no place", "edgectl ps"),
+        "data-left-behind": ("replicas run without their data", "edgectl doctor"),
+        "disk-filling": ("devices have little disk left", "edgectl get nodes -o wide"),
+        "flapping": ("devices or replicas come and go", "edgectl events"),
+        "certificate-ending": ("certificates or keys end soon", "edgectl doctor"),
+        "clock-wrong": ("devices have a wrong clock", "edgectl get nodes"),
+        "rollout-stuck": ("rollouts do not go on by themselves", "edgectl doctor"),
+        "secret-unsealed": (
+            "secrets are sealed for no device",
+            "edgectl secret sync",
+        ),
+    }
+)
+"""What there is to say of more than one, and the command that shows or mends it."""
 
 
 class Watch(Struct, frozen=True, kw_only=True):
@@ -113,5 +134,15 @@ def _joined(alert: Alert, fresh: list[Finding], now: float) -> Alert:
 
 
 def _worded(alert: Alert, findings: list[Finding]) -> Alert:
-    text, advice = wording.sentence(alert.kind, alert.subjects, findings)
+    text, advice = sentence(alert.kind, alert.subjects, findings)
     return structs.replace(alert, text=text, advice=advice)
+
+
+def sentence(
+    kind: Kind, subjects: Sequence[str], findings: Sequence[Finding]
+) -> tuple[str, str]:
+    """Return what is so and what to do, for everything in an alert."""
+    if len(subjects) == 1 and len(findings) == 1:
+        return findings[0].text, findings[0].advice
+    what, advice = MANY[kind]
+    return f"{len(subjects)} {what}: {few(subjects)}", advice

@@ -15,11 +15,10 @@ from edge.api.alerts import AlertRow, Alerts
 from edge.errors import StoreError
 from edge.events.parts import Parts
 from edge.legible import few
-from hub.alerts import conditions, course, tally
+from hub.alerts import conditions, course, situation
 from hub.alerts.course import Watch
 from hub.alerts.shapes import Alert, Book
-from hub.alerts.situation import Situation
-from hub.alerts.tally import Tally
+from hub.alerts.situation import Situation, Tally
 from hub.alerts.telling.delivery import Delivery
 from hub.intake.writer import Desk
 from hub.store.records import Batch
@@ -102,8 +101,8 @@ class Lookout(Struct, kw_only=True):
         view = state.view(now)
         names: Iterable[str] = view.standings
         returns = {name: self.desk.returns.get(name, 0) for name in names}
-        self.returns = tally.count(self.returns, returns, now)
-        self.restarts = tally.count(self.restarts, _restarts(state), now)
+        self.returns = situation.count(self.returns, returns, now)
+        self.restarts = situation.count(self.restarts, _restarts(state), now)
         return Situation(
             view=view,
             now=now,

@@ -26,12 +26,12 @@ def certificates(seen: Situation) -> Iterator[Finding]:
             continue
         life, left = newest.not_after - newest.issued_at, newest.not_after - seen.now
         if left < life * DEVICE_ENDS:
-            where = f"on {standing.name}"
+            what, where = f"the certificate of {standing.name}", f"on {standing.name}"
             yield Finding(
                 kind="certificate-ending",
                 subject=standing.name,
                 site=standing.site,
-                text=f"the certificate of {standing.name} {format_expiry(left)}: not renewed",
+                text=f"{what} {format_expiry(left)}: not renewed",
                 advice=f"{where}: edge-node status, then journalctl -u edge-node",
                 after=STUCK_AFTER,
                 is_lasting=not standing.is_reporting,  # it renews when it is back

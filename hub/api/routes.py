@@ -42,12 +42,11 @@ from edge.errors import RequestError, StoreError
 from edge.names import is_name
 from edge.rates import Rate
 from hub.api import openapi, packages, requests, rollout_rows, rows, telemetry_rows
-from hub.api.broker.routes import BrokerRoutes
-from hub.api.links.certificates import CertificateRoutes
-from hub.api.links.routes import LinkRoutes
+from hub.api.access_routes import CertificateRoutes, LinkRoutes
+from hub.api.broker_routes import BrokerRoutes
+from hub.api.call_routes import Calls
 from hub.api.metrics_route import Metrics
 from hub.api.polling import Pages, Poll
-from hub.api.remote.calls import Calls
 from hub.api.requests import JSON, NOT_FOUND, UNAUTHORISED
 from hub.api.sessions import RANDOM_BYTES, TOKEN_FOR, Sessions, is_operator
 from hub.fleet import rates

@@ -5,12 +5,14 @@ API lets operators in by their session, others come by a link. Nobody changes an
 here, so there is nothing but GET.
 """
 
+import asyncio
 import hashlib
+import math
 import mimetypes
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any
+from typing import Any, Generic, TypeVar
 
 from starlette.requests import Request
 from starlette.responses import Response, StreamingResponse
@@ -18,12 +20,12 @@ from starlette.routing import Route
 
 from edge.errors import RequestError
 from edge.web import pages as web
-from hub.api.polling import Poll
+from hub.api.polling import LOOK_EVERY, REST, REST_MAX, Poll
 from hub.api.requests import BAD_REQUEST, NOT_FOUND, NOT_MODIFIED, OK, UNAVAILABLE
 from hub.api.routes import Endpoint
-from hub.dashboard.folding import Latest
 from hub.dashboard.live import Live, Parts
 from hub.dashboard.pages import Shown
+from hub.intake.wakeups import Changes
 
 HTML, EVENTS = "text/html", "text/event-stream"
 STATIC = Path(__file__).parent / "static"
@@ -41,6 +43,37 @@ Guard = Callable[[Endpoint], Endpoint]
 
 Show = Callable[[str, str, Any, float], Shown | None]
 """Makes the page at a path, with a query, of what is known, at a time."""
+Known = TypeVar("Known")
+
+
+class Latest(Generic[Known]):
+    """What is known of the fleet; as new as can be for a tenth of the time."""
+
+    def __init__(self, changes: Changes, fold: Callable[[], Awaitable[Known]]) -> None:
+        """``fold`` looks at everything the hub knows."""
+        self._changes = changes
+        self._fold = fold
+        self._turn = asyncio.Lock()
+        self._changed: asyncio.Event | None = None
+        self._known: Known | None = None
+        self._made_at = self._next_at = -math.inf
+
+    async def now(self) -> Known:
+        """Return the fleet as it is, or was a moment ago."""
+        clock = asyncio.get_running_loop().time
+        async with self._turn:
+            if self._known is None or self._is_due(clock()):
+                self._changed, self._made_at = self._changes.latest(), clock()
+                self._known = await self._fold()
+                pause = (clock() - self._made_at) * REST
+                self._next_at = clock() + min(pause, REST_MAX)
+            return self._known
+
+    def _is_due(self, now: float) -> bool:
+        has_changed = self._changed is None or self._changed.is_set()
+        return now >= self._next_at and (
+            has_changed or now >= self._made_at + LOOK_EVERY
+        )
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

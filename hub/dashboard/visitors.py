@@ -15,7 +15,7 @@ from starlette.routing import Route
 
 from edge.errors import RequestError
 from edge.web import pages
-from hub.api.links.routes import ENTER
+from hub.api.access_routes import ENTER
 from hub.api.requests import BAD_REQUEST, DEFECT, UNAUTHORISED
 from hub.api.routes import Endpoint
 from hub.dashboard.routes import FORBIDDEN, HTML, Dashboard

@@ -14,7 +14,6 @@ write the files. Rules:
 Keys and serial numbers come from the system's generator; the time is an argument.
 """
 
-import hashlib
 import ipaddress
 from collections.abc import Iterable, Sequence
 from datetime import UTC, datetime
@@ -200,24 +199,6 @@ def bearer(certificate: bytes, cas: Iterable[bytes]) -> tuple[str, bytes] | None
     return name, key.public_bytes_raw()
 
 
-def common_name(certificate_pem: bytes) -> str:
-    """Return the one CN of a certificate; raise `ConfigError` unless there is one."""
-    return _name_in(_certificate(certificate_pem))
-
-
-def is_issued_by(ca: Authority, certificate_pem: bytes) -> bool:
-    """Return whether the CA signed this certificate, whatever its dates."""
-    return _is_issued(_certificate(certificate_pem), ca.certificate)
-
-
-def key_fingerprint(certificate_pem: bytes) -> str:
-    """Return the SHA-256 of the public key (SubjectPublicKeyInfo), as hex.
-
-    It survives a renewal with the same key, unlike `edge.tls.fingerprint`.
-    """
-    return hashlib.sha256(_public_der(_certificate(certificate_pem))).hexdigest()
-
-
 def _client(ca: Authority, cn: str, key: PublicKey, validity: Validity) -> bytes:
     return _signed(ca, _leaf(ca, cn, key, validity, CLIENT))
 
@@ -359,12 +340,6 @@ def _certificate(certificate_pem: bytes) -> x509.Certificate:
         return x509.load_pem_x509_certificate(certificate_pem)
     except ValueError as error:
         raise ConfigError("cannot read a certificate: it is not PEM") from error
-
-
-def _public_der(certificate: x509.Certificate) -> bytes:
-    return certificate.public_key().public_bytes(
-        serialization.Encoding.DER, serialization.PublicFormat.SubjectPublicKeyInfo
-    )
 
 
 def _private_pem(key: ec.EllipticCurvePrivateKey | ed25519.Ed25519PrivateKey) -> bytes:

@@ -10,7 +10,7 @@ from hub.api import rollout_rows
 from hub.dashboard.pages.asked import ROWS
 from hub.dashboard.parts import differences, waves
 from hub.dashboard.parts.differences import Difference
-from hub.dashboard.parts.steps import Step
+from hub.dashboard.parts.needs import Step
 from hub.dashboard.parts.times import HubClock, lasted
 from hub.dashboard.parts.waves import WaveView
 from hub.dashboard.seen import jobs

@@ -12,9 +12,8 @@ from hub.api import rows
 from hub.dashboard.parts import charts, happened, needs
 from hub.dashboard.parts.charts import Chart
 from hub.dashboard.parts.happened import Told
-from hub.dashboard.parts.needs import Need
+from hub.dashboard.parts.needs import Need, Step
 from hub.dashboard.parts.settled import spelled as lasted
-from hub.dashboard.parts.steps import Step
 from hub.dashboard.parts.times import HubClock
 from hub.dashboard.seen.devices import DeviceLine, sentence, shortened
 from hub.dashboard.seen.picture import Picture

@@ -349,3 +349,12 @@ def _marked(advice: str) -> str:
         return sentence(advice)
     command, comma, where = advice.partition(", ")
     return f"`{command}`{comma}{where}"
+
+
+class Step(Struct, frozen=True, kw_only=True):
+    """Something to do, with what it will mean and the command for it."""
+
+    name: str
+    hint: str
+    text: str = ""
+    command: str = ""

@@ -1,6 +1,7 @@
 """Alerts begin once, end once, and thousands of one cause are one."""
 
 from collections.abc import Iterable
+from typing import get_args
 
 from hypothesis import given
 from hypothesis import strategies as st
@@ -8,7 +9,7 @@ from msgspec import structs
 
 from hub.alerts import course
 from hub.alerts.course import CLEAR_AFTER, GATHER_FOR, SAME_CAUSE, Watch
-from hub.alerts.shapes import Alert, Finding
+from hub.alerts.shapes import Alert, Finding, Kind
 
 
 def gone(name: str, **changes: object) -> Finding:
@@ -111,3 +112,18 @@ def test_no_subject_is_in_two_open_alerts(looks: list[set[str]]) -> None:
     ids = [each.id for each in (*watch.book.open, *watch.book.ended)]
     assert len(ids) == len(set(ids))
     assert all(each.ended_at > each.began_at for each in watch.book.ended)
+
+
+def test_one_finding_speaks_for_itself() -> None:
+    """Its device and its command are what helps."""
+    one = Finding(kind="flapping", subject="n1", text="n1 flaps", advice="look")
+    assert course.sentence("flapping", ["n1"], [one]) == ("n1 flaps", "look")
+
+
+def test_every_kind_has_a_sentence_for_many() -> None:
+    """With how many there are, and the first of them."""
+    for kind in get_args(Kind):
+        text, advice = course.sentence(kind, ["n1", "n2", "n3", "n4", "n5"], [])
+        assert text.startswith("5 ")
+        assert text.endswith(": n1, n2, n3 and 2 more")
+        assert "edgectl" in advice

@@ -37,7 +37,7 @@ def test_a_device_that_does_not_renew_is_found() -> None:
     """It renews with 30 days left; the newest certificate counts."""
     assert not found(conditions.certificates, certified("n1", 29, 3, 60))
     (one,) = found(conditions.certificates, certified("n1", 20))
-    assert one.text == "the certificate of n1 ends in 20 days: not renewed"
+    assert one.text == "the certificate of n1 expires in 20 days: not renewed"
 
 
 def test_a_silent_device_renews_when_it_is_back() -> None:
@@ -61,7 +61,7 @@ def test_an_operator_whose_key_ends_is_found() -> None:
     assert not found(conditions.keys, made)
     later = {"view": made.view(NOW), "now": NOW + 340 * DAY}
     (one,) = conditions.keys(conditions.Situation(**later))
-    assert one.text == "the key of operator operator ends in 25 days"
+    assert one.text == "the key of operator operator expires in 25 days"
 
 
 def stuck(made: staged.Hub, **changes: Any) -> list[str]:

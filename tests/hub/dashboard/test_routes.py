@@ -10,7 +10,8 @@ from edge.web import pages
 from hub.api.routes import Api, Word
 from hub.api.sessions import TOKEN_FOR
 from hub.dashboard.pages import Shown
-from hub.dashboard.routes import Dashboard
+from hub.dashboard.routes import Dashboard, Latest
+from hub.intake.wakeups import Changes
 from tests.support import builders, desks
 from tests.support.desks import open_desk
 from tests.support.operators import Operator
@@ -136,3 +137,33 @@ async def test_styles_are_everybodys_and_sent_once(client: Operator) -> None:
     )
     again = await client.get("/static/tutti.css", If_None_Match=answer.headers["etag"])
     assert (again.status, again.body) == (304, b"")
+
+
+async def test_everybody_who_looks_at_once_shares_a_look() -> None:
+    """Also while it is being made."""
+    looks = []
+
+    async def fold() -> int:
+        await asyncio.sleep(0)
+        looks.append(1)
+        return len(looks)
+
+    folded = Latest(Changes(), fold)
+    assert await asyncio.gather(*(folded.now() for _ in range(20))) == [1] * 20
+
+
+async def test_what_changed_is_seen() -> None:
+    """Whoever approves a device and loads the page again sees it there."""
+    changes, fleet = Changes(), ["before"]
+
+    async def fold() -> str:
+        return fleet[0]
+
+    folded = Latest(changes, fold)
+    assert await folded.now() == "before"
+    fleet[0] = "after"
+    assert await folded.now() == "before"
+    changes.notify()
+    async with asyncio.timeout(60):
+        while await folded.now() != "after":  # noqa: ASYNC110 - asking is what it does
+            await asyncio.sleep(0.01)

@@ -13,6 +13,7 @@ from edge import tls
 from edge.errors import ConfigError
 from edge.tls import Validity
 from hub.keys import authority
+from tests.support.pem import common_name, is_issued_by, key_fingerprint
 
 NOW = 1_790_000_000.0
 DAY = 24 * 3600.0
@@ -73,7 +74,7 @@ def test_a_key_that_is_not_p256_is_refused(key):
 
 def test_a_device_certificate_names_the_device_and_its_key():
     """CN = MQTT user name = client id = node name."""
-    assert authority.common_name(DEVICE) == "n1"
+    assert common_name(DEVICE) == "n1"
     key = x509.load_pem_x509_certificate(DEVICE).public_key()
     assert isinstance(key, Ed25519PublicKey)
     assert key.public_bytes_raw() == PUBLIC
@@ -97,16 +98,14 @@ def test_every_device_name_is_one_mqtt_level(name):
         pem = authority.issue_client(CA, name, PUBLIC, WINDOW)
     except ConfigError:
         return
-    assert set(authority.common_name(pem)) <= set(
-        "abcdefghijklmnopqrstuvwxyz0123456789-"
-    )
+    assert set(common_name(pem)) <= set("abcdefghijklmnopqrstuvwxyz0123456789-")
 
 
 def test_the_hub_and_dashboards_have_names_of_their_own():
     """Their alphabets and the devices' do not meet."""
     hub = authority.issue_hub(CA, PUBLIC, WINDOW)
     viewer = authority.issue_viewer(CA, "grafana", PUBLIC, WINDOW)
-    names = authority.common_name(hub), authority.common_name(viewer)
+    names = common_name(hub), common_name(viewer)
     assert names == ("Hub", "view.grafana")
 
 
@@ -175,7 +174,7 @@ def test_a_revocation_list_holds_for_years_from_long_ago(now):
 def test_an_eviction_is_another_certificate_of_the_same_name_for_minutes():
     """It must pass a list that names the old one, and be worth nothing tomorrow."""
     evicting = authority.issue_eviction(CA, "n1", NOW)
-    assert authority.common_name(evicting.certificate) == "n1"
+    assert common_name(evicting.certificate) == "n1"
     assert authority.serial(evicting.certificate) != authority.serial(DEVICE)
     assert tls.validity(evicting.certificate).not_after == NOW + 300
 
@@ -185,7 +184,7 @@ def test_an_eviction_is_ready_for_tls():
     evicting = authority.issue_eviction(CA, "view.grafana", NOW)
     context = tls.identified_context(CA_PEM, evicting.certificate, evicting.key)
     assert context.verify_mode is ssl.CERT_REQUIRED
-    assert authority.common_name(evicting.certificate) == "view.grafana"
+    assert common_name(evicting.certificate) == "view.grafana"
 
 
 def test_the_hub_is_never_evicted():
@@ -198,16 +197,16 @@ def test_a_certificate_knows_its_issuer():
     """The hub renews only what it issued."""
     key = authority.generate_key()
     foreign = authority.load(authority.create(key, "shop", NOW), key)
-    assert authority.is_issued_by(CA, DEVICE)
-    assert not authority.is_issued_by(foreign, DEVICE)
+    assert is_issued_by(CA, DEVICE)
+    assert not is_issued_by(foreign, DEVICE)
 
 
 def test_the_fingerprint_of_a_key_survives_a_renewal():
     """Two certificates, one key, one fingerprint."""
     again = authority.issue_client(CA, "n1", PUBLIC, WINDOW)
     assert again != DEVICE
-    assert authority.key_fingerprint(again) == authority.key_fingerprint(DEVICE)
-    assert authority.key_fingerprint(CA_PEM) != authority.key_fingerprint(DEVICE)
+    assert key_fingerprint(again) == key_fingerprint(DEVICE)
+    assert key_fingerprint(CA_PEM) != key_fingerprint(DEVICE)
 
 
 def test_a_certificate_that_is_not_one_is_refused():

@@ -10,6 +10,7 @@ from hub.keys import authority, identity
 from hub.keys.identity import Identity
 from tests.support import desks
 from tests.support.builders import DAY, NOW, Device
+from tests.support.pem import common_name, is_issued_by, key_fingerprint
 
 N1 = Device("n1")
 
@@ -73,9 +74,7 @@ def test_a_new_host_needs_a_new_certificate_for_the_same_key(me: Identity) -> No
     """The machine got another address."""
     other = identity.with_server(me, (*desks.HOSTS, "10.0.0.7"), NOW)
     assert other.server != me.server
-    assert authority.key_fingerprint(other.server) == authority.key_fingerprint(
-        me.server
-    )
+    assert key_fingerprint(other.server) == key_fingerprint(me.server)
     assert identity.with_server(other, (*desks.HOSTS, "10.0.0.7"), NOW) is other
 
 
@@ -95,8 +94,8 @@ def test_a_board_that_boots_in_the_past_believes_the_server(me: Identity) -> Non
 def test_a_device_gets_a_certificate_for_its_key(me: Identity) -> None:
     """By the fleet's CA, under its own name, for so long."""
     made = identity.issue(me, "n1", N1.tls.public, NOW, 90 * DAY)
-    assert authority.common_name(made.pem) == "n1"
-    assert authority.is_issued_by(me.ca, made.pem)
+    assert common_name(made.pem) == "n1"
+    assert is_issued_by(me.ca, made.pem)
     assert made.serial == authority.serial(made.pem)
     assert tls.validity(made.pem).not_after == made.not_after == NOW + 90 * DAY
 
@@ -104,7 +103,7 @@ def test_a_device_gets_a_certificate_for_its_key(me: Identity) -> None:
 def test_a_dashboard_keeps_its_prefix(me: Identity) -> None:
     """So that it is never mistaken for a device."""
     made = identity.issue(me, "view.wall", N1.tls.public, NOW, DAY)
-    assert authority.common_name(made.pem) == "view.wall"
+    assert common_name(made.pem) == "view.wall"
 
 
 def test_the_api_and_the_broker_see_tls_contexts(me: Identity) -> None:

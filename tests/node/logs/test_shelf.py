@@ -6,7 +6,8 @@ from msgspec.structs import replace
 from node.containers.logs.log_config import Folders
 from node.device import journal
 from node.logs.messages import OWN
-from node.logs.shelf import Shelf
+from node.logs.records import BILLION
+from node.logs.shelf import OwnLog, Shelf
 from tests.support.logs import line, texts
 from tests.support.replicas import a_container, a_replica
 
@@ -66,3 +67,40 @@ def test_a_container_without_a_log_is_left_out(tmp_path):
     lost = replace(WEB, id="f" * 64)
     here = replace(shelf(tmp_path, WEB), containers=lambda: [lost])
     assert here.find("web/web.1") == ()
+
+
+def own(tmp_path, count=5):
+    """Return a log of so many events, one a second, and its journal."""
+    found = journal.load(tmp_path / "events")
+    for number in range(1, count + 1):
+        found.add("started", f"web/web.{number}", "a\nb", float(number))
+    return OwnLog(found), found
+
+
+def test_events_are_lines(tmp_path):
+    """Whoever wrote their words."""
+    log, _ = own(tmp_path, 1)
+    assert texts(log.read()) == ["started web/web.1 a b"]
+    assert log.read() == b""
+
+
+def test_the_last_ones_and_those_since_a_time(tmp_path):
+    """Both hold."""
+    log, _ = own(tmp_path)
+    log.skip_to_last(3)
+    log.skip_before(2 * BILLION)
+    assert len(texts(log.read())) == 3
+    log, _ = own(tmp_path / "other")
+    log.skip_before(5 * BILLION)
+    assert len(texts(log.read())) == 1
+
+
+def test_another_reader_goes_on_behind_the_mark(tmp_path):
+    """And one that does not follow ends."""
+    log, events = own(tmp_path)
+    log.end_here()
+    events.add("stopped", "web/web.1", "", 9.0)
+    assert len(texts(log.read())) == 5
+    again = OwnLog(events)
+    again.resume(log.mark)
+    assert texts(again.read()) == ["stopped web/web.1"]

@@ -1,12 +1,12 @@
-from hub.alerts import tally
-from hub.alerts.tally import WINDOW, Tally
+from hub.alerts import situation
+from hub.alerts.situation import WINDOW, Tally
 
 
 def counted(*looks: tuple[float, int]) -> dict[str, int]:
     """What was counted of one subject."""
     found = Tally()
     for now, value in looks:
-        found = tally.count(found, {"n1": value}, now)
+        found = situation.count(found, {"n1": value}, now)
     return found.counts
 
 

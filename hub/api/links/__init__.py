@@ -1,1 +1,0 @@
-"""Open this to change how dashboard links and MQTT certificates are revoked."""

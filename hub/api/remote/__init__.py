@@ -1,1 +1,0 @@
-"""Open this to change how calls to devices go through the hub's API."""
