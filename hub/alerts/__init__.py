@@ -1,1 +1,1 @@
-"""Open this to change what is called wrong in a fleet, and who is told of it."""
+"""Alerting: the alert rules, the lifecycle of alerts, and their notifications."""

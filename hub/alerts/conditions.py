@@ -1,4 +1,4 @@
-"""All that is called wrong: a condition is a function here, and a kind in `shapes`."""
+"""The list of alert rules. Each rule is a function here and a kind in `models`."""
 
 from collections.abc import Callable, Iterator
 
@@ -22,10 +22,12 @@ CONDITIONS: tuple[Callable[[Situation], Iterator[Finding]], ...] = (
 )
 
 
-def look(seen: Situation) -> tuple[Finding, ...]:
-    """Return what is wrong now; where somebody works, nothing begins."""
+def look(snapshot: Situation) -> tuple[Finding, ...]:
+    """Run all rules. Findings at a site under maintenance start no new alert."""
     return tuple(
-        structs.replace(found, is_lasting=True) if found.site in seen.quiet else found
-        for condition in CONDITIONS
-        for found in condition(seen)
+        structs.replace(finding, is_lasting=True)
+        if finding.site in snapshot.quiet
+        else finding
+        for rule in CONDITIONS
+        for finding in rule(snapshot)
     )

@@ -1,7 +1,7 @@
-"""The loop that looks at the fleet, keeps what it finds, and tells of it.
+"""The alert loop: evaluates the rules, stores the alerts and queues notifications.
 
-It waits until the hub has heard who is there: a hub that just started, or asks devices
-for what it lost, would take silence for trouble.
+It waits until devices have had time to reconnect. A hub that has just started, or is
+recovering lost data from devices, would otherwise mistake silence for an outage.
 """
 
 import asyncio
@@ -25,83 +25,83 @@ from hub.store.records import Batch
 from hub.store.state import State
 
 KEPT = "alerts"
-"""Where the database has them."""
+"""Key of the stored alerts in the database's metadata."""
 OFFSET = "clock_offset_s"
-"""The figure of devices that says how far the hub's clock is ahead of theirs."""
+"""The device metric for how far the hub's clock is ahead of the device's."""
 LOOK_EVERY = 20.0
-"""Seconds; a look at 1,000 devices takes about 10 ms."""
+"""Seconds; evaluating 1,000 devices takes about 10 ms."""
 SETTLES_FOR = 120.0
-"""Seconds after which whoever is there has come back to a hub or broker that started;
-twice what the hub itself grants (`hub.fleet.devices.RETURN_WITHIN`)."""
+"""Seconds for devices to reconnect after the hub or broker starts; twice the hub's own
+grace period (see `hub.fleet.devices`)."""
 
 Say = Callable[[str], None]
 
 
 class Lookout(Struct, kw_only=True):
-    """What is remembered between two looks."""
+    """Evaluates the alert rules and keeps the state between evaluations."""
 
     desk: Desk
     tell: Callable[[tuple[AlertRow, ...]], Mapping[str, str]] = lambda _: {}
-    """Takes news, and returns what is to be written with them."""
+    """Queues notifications and returns the metadata to commit with the alerts."""
     watch: Watch = field(default_factory=Watch)
     returns: Tally = field(default_factory=Tally)
     restarts: Tally = field(default_factory=Tally)
     shown: Book = field(default_factory=Book)
-    """As it is shown and was told; what was not written yet is in ``unwritten``."""
+    """The alerts as last published. ``unwritten`` holds what is not yet committed."""
     unwritten: Mapping[str, str] = field(default_factory=dict)
 
     def open(self) -> None:
-        """Go on with what was kept; a damaged book is an empty one."""
+        """Load the stored alerts; start with none if they are corrupt."""
         try:
-            book = msgspec.json.decode(self.desk.kept(KEPT) or "{}", type=Book)
+            stored = msgspec.json.decode(self.desk.kept(KEPT) or "{}", type=Book)
         except (msgspec.MsgspecError, UnicodeError, RecursionError):
-            self.desk.tell("damaged", KEPT, "cannot read the kept alerts: begins anew")
-            book = Book()
-        self.watch = Watch(book=book)
-        self._show()
+            self.desk.tell("damaged", KEPT, "cannot read stored alerts; reset them")
+            stored = Book()
+        self.watch = Watch(book=stored)
+        self._publish()
 
     async def look(self) -> None:
-        """Look once; raise `StoreError` if it could not be kept."""
+        """Evaluate the rules once; raise `StoreError` if the result is not stored."""
         state, now = self.desk.state, self.desk.clock()
         if is_settled(state, now):
             self.watch = course.step(
-                self.watch, conditions.look(self._look_at(now)), now
+                self.watch, conditions.look(self._snapshot(now)), now
             )
         if self.watch.book != self.shown:
-            self._tell()
+            self._notify()
         if self.unwritten:
             await self.desk.archive.commit(Batch(meta=self.unwritten))
             self.unwritten = {}
 
-    def _tell(self) -> None:
-        """Say what is new; the next write has the alerts, and whom to tell of them."""
-        book, found = self.watch.book, news(self.shown, self.watch.book)
-        for each in found:
-            what = "ended" if each.ended_at else "began"
-            text = f"{each.kind} {what}: {each.text}"
-            parts = _parts(each, self.desk.state)
-            self.desk.tell("alert", few(each.subjects), text, **parts)
+    def _notify(self) -> None:
+        """Emit events for changed alerts; stage alerts and outbox for one commit."""
+        alerts, changed = self.watch.book, news(self.shown, self.watch.book)
+        for alert in changed:
+            change = "ended" if alert.ended_at else "began"
+            text = f"{alert.kind} {change}: {alert.text}"
+            parts = _event_fields(alert, self.desk.state)
+            self.desk.tell("alert", few(alert.subjects), text, **parts)
         self.unwritten = {
-            KEPT: msgspec.json.encode(book).decode(),
-            **self.tell(tuple(each.row for each in found)),
+            KEPT: msgspec.json.encode(alerts).decode(),
+            **self.tell(tuple(alert.row for alert in changed)),
         }
-        self._show()
+        self._publish()
 
-    def _show(self) -> None:
-        book = self.shown = self.watch.book
+    def _publish(self) -> None:
+        alerts = self.shown = self.watch.book
         self.desk.alerts = Alerts(
-            alerts=tuple(each.row for each in book.open),
-            ended=tuple(each.row for each in book.ended),
+            alerts=tuple(each.row for each in alerts.open),
+            ended=tuple(each.row for each in alerts.ended),
         )
         self.desk.agenda.publish_fleet()
         self.desk.changes.notify()
 
-    def _look_at(self, now: float) -> Situation:
+    def _snapshot(self, now: float) -> Situation:
         state = self.desk.state
         view = state.view(now)
         names: Iterable[str] = view.standings
-        returns = {name: self.desk.returns.get(name, 0) for name in names}
-        self.returns = situation.count(self.returns, returns, now)
+        reconnects = {name: self.desk.returns.get(name, 0) for name in names}
+        self.returns = situation.count(self.returns, reconnects, now)
         self.restarts = situation.count(self.restarts, _restarts(state), now)
         return Situation(
             view=view,
@@ -110,55 +110,55 @@ class Lookout(Struct, kw_only=True):
             stranded={name: each.stranded for name, each in state.evidence.items()},
             returns=self.returns.counts,
             restarts=self.restarts.counts,
-            clocks={name: self._ahead(name) for name in names},
+            clocks={name: self._clock_skew(name) for name in names},
             quiet=frozenset(state.ledger.quiet(now)),
         )
 
-    def _ahead(self, node: str) -> float:
-        """Return by how much a device's clock was ahead when it last said so."""
+    def _clock_skew(self, node: str) -> float:
+        """Return how many seconds a device's clock was ahead in its last metrics."""
         return -self.desk.history.latest(node).get(OFFSET, 0.0)
 
 
-async def run(desk: Desk, folder: Path, say: Say) -> None:
-    """Look now and then, and tell whoever ``folder`` names, until cancelled."""
-    await desk.adopted.wait()
-    delivery = Delivery(desk=desk, folder=folder, say=say)
+async def run(writer: Desk, folder: Path, log: Say) -> None:
+    """Evaluate alerts and notify the receivers in ``folder`` until cancelled."""
+    await writer.adopted.wait()
+    delivery = Delivery(desk=writer, folder=folder, say=log)
     delivery.open()
-    lookout = Lookout(desk=desk, tell=delivery.added)
-    lookout.open()
+    evaluator = Lookout(desk=writer, tell=delivery.added)
+    evaluator.open()
     async with asyncio.TaskGroup() as group:
         group.create_task(delivery.run())
         while True:
             await asyncio.sleep(LOOK_EVERY)
             try:
-                await lookout.look()
+                await evaluator.look()
             except StoreError as error:
-                say(str(error))
+                log(str(error))
 
 
 def is_settled(state: State, now: float) -> bool:
-    """Return whether it is known who is there."""
-    is_known = now - state.listens_since >= SETTLES_FOR
-    return state.is_adopted and is_known and not state.recovery.is_asking
+    """Return whether the hub knows which devices are online."""
+    is_past_grace = now - state.listens_since >= SETTLES_FOR
+    return state.is_adopted and is_past_grace and not state.recovery.is_asking
 
 
 def news(before: Book, after: Book) -> tuple[Alert, ...]:
-    """Return the alerts that are to be told: begun for a while, or ended after that."""
-    told = {each.id for each in before.open if each.is_told}
-    over = {each.id for each in before.ended}
-    begun = (each for each in after.open if each.is_told and each.id not in told)
-    ended = (each for each in after.ended if each.id not in over)
-    return (*begun, *ended)
+    """Return the alerts that became due for notification, or ended after one."""
+    notified = {each.id for each in before.open if each.is_told}
+    already_ended = {each.id for each in before.ended}
+    started = (each for each in after.open if each.is_told and each.id not in notified)
+    ended = (each for each in after.ended if each.id not in already_ended)
+    return (*started, *ended)
 
 
-def _parts(alert: Alert, state: State) -> Parts:
-    """Return site and device of an alert's event, if it is about one."""
-    found = Parts()
+def _event_fields(alert: Alert, state: State) -> Parts:
+    """Return an alert event's site and device, if it has exactly one of each."""
+    fields = Parts()
     if len(alert.sites) == 1:
-        found["site"] = alert.sites[0]
+        fields["site"] = alert.sites[0]
     if len(alert.subjects) == 1 and alert.subjects[0] in state.ledger.names:
-        found["node"] = alert.subjects[0]
-    return found
+        fields["node"] = alert.subjects[0]
+    return fields
 
 
 def _restarts(state: State) -> Mapping[str, int]:

@@ -1,6 +1,6 @@
-"""The words of alerts: what was found, what is kept of it.
+"""Immutable alert types: findings, alerts and the stored alert list.
 
-Frozen values. `hub.alerts.conditions` finds, `hub.alerts.course` begins and ends.
+`hub.alerts.rules` produces findings; `hub.alerts.lifecycle` starts and ends alerts.
 """
 
 from typing import Literal
@@ -20,28 +20,28 @@ Kind = Literal[
     "secret-unsealed",
     "data-left-behind",
 ]
-"""Only grows: programs of others look for these words."""
+"""Kinds are only ever added: external programs match on them."""
 
 
 class Finding(msgspec.Struct, frozen=True, kw_only=True):
-    """One thing that is wrong, or not quite right yet."""
+    """One problem that an alert rule detected, or one that has not yet cleared."""
 
     kind: Kind
     subject: str
-    """A device, slot, deployment, secret or key: with the kind, what makes it one."""
+    """A device, slot, deployment, secret or key. With the kind, it is the identity."""
     text: str = ""
-    """What is so, in a sentence."""
+    """A one-sentence summary."""
     advice: str = ""
     site: str = ""
     after: float = 0.0
-    """Seconds for which it has to be so before it is worth an alert."""
+    """Seconds that the problem must persist before it starts an alert."""
     is_lasting: bool = False
-    """Whether it only keeps an alert from ending: better than bad, and not good; or
-    nobody can tell; or somebody works there."""
+    """Whether it keeps an alert open but starts none: the value is between the two
+    thresholds, the state is unknown, or the site is under maintenance."""
 
 
 class Alert(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """Findings of one kind and one cause: those that came soon after each other."""
+    """A group of findings of one kind that started at about the same time."""
 
     id: str
     kind: Kind
@@ -49,17 +49,17 @@ class Alert(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     advice: str = ""
     began_at: float
     joined_at: float
-    """When the last subject came to it."""
+    """When the last subject was added."""
     ended_at: float = 0.0
     subjects: tuple[str, ...] = ()
-    """Those for which it is so now; once it ended, those for which it was last."""
+    """The affected subjects; for an ended alert, the last ones affected."""
     sites: tuple[str, ...] = ()
     is_told: bool = False
-    """Whether anybody was told that it began."""
+    """Whether a notification of its start was issued."""
 
     @property
     def row(self) -> AlertRow:
-        """Return it as the API has it."""
+        """Return the alert in its API form."""
         return AlertRow(
             id=self.id,
             kind=self.kind,
@@ -74,9 +74,9 @@ class Alert(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class Book(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """What is kept of alerts when the hub stops."""
+    """The open and recently ended alerts, stored across hub restarts."""
 
     open: tuple[Alert, ...] = ()
     """Oldest first."""
     ended: tuple[Alert, ...] = ()
-    """The newest that ended, newest first."""
+    """The most recently ended alerts, newest first."""

@@ -1,4 +1,4 @@
-"""What the conditions of alerts look at, at one moment."""
+"""The input of the alert rules: a fleet snapshot, and event counts per hour."""
 
 from collections.abc import Mapping
 
@@ -11,61 +11,63 @@ from hub.rollouts.under_way import Course
 from hub.store.state import FleetView
 
 WINDOW = 3600.0
-"""Seconds."""
+"""Seconds over which reconnects and restarts are counted."""
 
 
 class Situation(Struct, frozen=True, kw_only=True):
-    """The fleet as it is ``now``, and what was counted over the last hour."""
+    """The fleet's state at ``now``, with the counts of the last hour."""
 
     view: FleetView
     now: float
     courses: Mapping[str, Course] = field(default_factory=dict)
-    """Deployment → its rollout as it was last decided."""
+    """Deployment → the last decided state of its rollout."""
     stranded: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
-    """Deployment → devices that only an operator's word brings along."""
+    """Deployment → devices that update only after an operator's signed order."""
     returns: Mapping[str, int] = field(default_factory=dict)
-    """Device's name → how often it came back to the broker."""
+    """Device name → number of reconnects to the broker."""
     restarts: Mapping[str, int] = field(default_factory=dict)
-    """``slot on device`` → how often the container was started again."""
+    """``slot on device`` → number of container restarts."""
     clocks: Mapping[str, float] = field(default_factory=dict)
-    """Device's name → seconds that its clock is ahead."""
+    """Device name → seconds that its clock is ahead."""
     quiet: frozenset[str] = frozenset()
-    """Sites at which somebody works."""
 
-    def link(self, standing: Standing) -> Contact:
-        """Return how a device is connected."""
-        unknown = Contact(word="heard" if standing.is_reporting else "offline")
-        return self.view.links.get(NodeName(standing.name), unknown)
+    def link(self, device: Standing) -> Contact:
+        """Return a device's connection state."""
+        unknown = Contact(word="heard" if device.is_reporting else "offline")
+        return self.view.links.get(NodeName(device.name), unknown)
 
     @property
     def members(self) -> tuple[Standing, ...]:
-        """Return the devices that may run something, by name."""
+        """Return the approved devices that are not revoked, sorted by name."""
         standings = self.view.standings.values()
         return tuple(e for e in standings if e.is_approved and not e.is_revoked)
 
 
 class Tally(Struct, frozen=True, kw_only=True):
-    """Counters as they were last, and when they rose."""
+    """Increases of monotonic counters within the last hour.
+
+    A counter that decreases was reset: its container was replaced or the hub restarted.
+    """
 
     last: Mapping[str, int] = field(default_factory=dict)
     rises: Mapping[str, tuple[tuple[float, int], ...]] = field(default_factory=dict)
-    """Subject → when it rose and by how much; those of the window."""
+    """Subject → time and amount of each increase within the window."""
 
     @property
     def counts(self) -> dict[str, int]:
-        """Return how often each of them happened within the window."""
+        """Return each subject's total increase within the window."""
         return {
             key: sum(count for _, count in each) for key, each in self.rises.items()
         }
 
 
-def count(tally: Tally, counters: Mapping[str, int], now: float) -> Tally:
-    """Return the tally after a look; what is seen first has not risen yet."""
-    rises: dict[str, tuple[tuple[float, int], ...]] = {}
+def count(previous: Tally, counters: Mapping[str, int], now: float) -> Tally:
+    """Record new counter values; a counter's first value is not an increase."""
+    increases: dict[str, tuple[tuple[float, int], ...]] = {}
     for key, value in counters.items():
-        rise = max(0, value - tally.last.get(key, value))
-        fresh = ((now, rise),) if rise else ()
-        kept = (e for e in tally.rises.get(key, ()) if 0 <= now - e[0] < WINDOW)
-        if found := (*kept, *fresh):
-            rises[key] = found
-    return Tally(last=dict(counters), rises=rises)
+        increase = max(0, value - previous.last.get(key, value))
+        fresh = ((now, increase),) if increase else ()
+        recent = (e for e in previous.rises.get(key, ()) if 0 <= now - e[0] < WINDOW)
+        if entries := (*recent, *fresh):
+            increases[key] = entries
+    return Tally(last=dict(counters), rises=increases)

@@ -1,1 +1,1 @@
-"""Open this to change who is told of alerts, and how: webhooks, mail, what waits."""
+"""Alert notifications by webhook and email, with a persistent outbox."""

@@ -1,7 +1,7 @@
-"""The loop that tells others: each way for itself, until it took what is due.
+"""Delivers alert notifications, retrying each receiver independently.
 
-`hub.alerts.loop` writes news into the outbox together with the alerts they are about,
-so that what began is told, however often the hub starts.
+`hub.alerts.loop` commits the outbox together with the alerts, so no notification is
+lost when the hub restarts.
 """
 
 import asyncio
@@ -21,22 +21,22 @@ from hub.intake.writer import Desk
 from hub.store.records import Batch
 
 KEPT = "alerts-outbox"
-"""Where the database has it."""
+"""Key of the outbox in the database's metadata."""
 LOOK_EVERY = 5.0
-"""Seconds between looks at what is due, and at the file."""
+"""Seconds between checks of the outbox and of ``alerts.toml``."""
 
 Say = Callable[[str], None]
 
 
 class Rest(Struct, frozen=True):
-    """How often a way failed in a row, and when it is tried again."""
+    """A receiver's number of consecutive failures and the time of its next retry."""
 
     failures: int = 0
     until: float = 0.0
 
 
 class Delivery(Struct, kw_only=True):
-    """Everybody who is told, and what they know already."""
+    """Sends the outbox's notifications to the configured receivers."""
 
     desk: Desk
     folder: Path
@@ -45,26 +45,26 @@ class Delivery(Struct, kw_only=True):
     ways: Mapping[str, Way] = field(default_factory=dict)
     rests: dict[str, Rest] = field(default_factory=dict)
     content: bytes | None = None
-    """Of the file as it was read last."""
+    """The last content read from ``alerts.toml``."""
     problem: str = ""
-    """Why it cannot be used; said once."""
+    """The file's current error, remembered so that it is logged only once."""
 
     def open(self) -> None:
-        """Go on with what was kept; a damaged outbox is an empty one."""
+        """Load the stored outbox; start with an empty one if it is corrupt."""
         try:
             self.box = msgspec.json.decode(self.desk.kept(KEPT) or "{}", type=Outbox)
         except (msgspec.MsgspecError, UnicodeError, RecursionError):
-            self.desk.tell("damaged", KEPT, "cannot read what was still to be told")
+            self.desk.tell("damaged", KEPT, "cannot read pending notifications")
 
     def added(self, rows: tuple[AlertRow, ...]) -> dict[str, str]:
-        """Take in news; return what has to be written with them."""
+        """Queue notifications; return the metadata to commit with the alerts."""
         if not rows:
             return {}
         self.box = outbox.add(self.box, rows, self.desk.clock())
-        return self._written()
+        return self._serialise()
 
     async def run(self) -> None:
-        """Tell whoever has to be told, until cancelled."""
+        """Deliver notifications until cancelled."""
         while True:
             self.learn()
             try:
@@ -75,7 +75,7 @@ class Delivery(Struct, kw_only=True):
             await asyncio.sleep(LOOK_EVERY)
 
     def learn(self) -> None:
-        """Read the file if it is another one; a bad one is named, and no more."""
+        """Reload ``alerts.toml`` if it changed; report an invalid file and skip it."""
         path = self.folder / ways.FILE
         try:
             content = files.read(path, at_most=ways.FILE_MAX) or b""
@@ -95,63 +95,67 @@ class Delivery(Struct, kw_only=True):
         self.say(f"alerts go to: {ways.shown(self.ways)}")
 
     async def deliver(self) -> bool:
-        """Tell each way its next notice; return whether any took one."""
+        """Send each receiver its next notification; return whether any succeeded."""
         now = self.desk.clock()
         due = {
-            name: found
+            name: pending
             for name in self.ways
-            if (found := outbox.due(self.box, name, now))
+            if (pending := outbox.due(self.box, name, now))
             and now >= self.rests.get(name, Rest()).until
         }
-        took = await asyncio.gather(*(self._tell(*each) for each in due.items()))
-        if any(took):
-            await self.desk.archive.commit(Batch(meta=self._written()))
-        return any(took)
+        delivered = await asyncio.gather(*(self._notify(*each) for each in due.items()))
+        if any(delivered):
+            await self.desk.archive.commit(Batch(meta=self._serialise()))
+        return any(delivered)
 
-    async def _tell(self, name: str, notice: Notice) -> bool:
+    async def _notify(self, name: str, notification: Notice) -> bool:
         try:
             fleet, now = self.desk.state.ledger.fleet, self.desk.clock()
-            await asyncio.to_thread(send, self.ways[name], notice, fleet, now)
+            await asyncio.to_thread(send, self.ways[name], notification, fleet, now)
         except Unreachable as error:
             failures = self.rests.get(name, Rest()).failures + 1
             until = self.desk.clock() + outbox.rest(failures)
             self.rests[name] = Rest(failures, until)
-            if failures == 1:  # once for each trouble, not for each try
-                self.desk.tell("untold", name, f"{error}; it is tried again")
+            if failures == 1:  # once per outage, not per attempt
+                self.desk.tell("untold", name, f"{error}; will retry")
             return False
         self.rests.pop(name, None)
-        self.box = outbox.done(self.box, name, notice)
+        self.box = outbox.done(self.box, name, notification)
         return True
 
-    def _written(self) -> dict[str, str]:
+    def _serialise(self) -> dict[str, str]:
         return {KEPT: msgspec.json.encode(self.box).decode()}
 
 
-def send(way: Way, notice: Notice, fleet: str, now: float) -> None:
-    """Tell one way one thing; raise `Unreachable` unless it took it."""
-    match way:
+def send(receiver: Way, notification: Notice, fleet: str, now: float) -> None:
+    """Send one notification; raise `Unreachable` unless it is accepted."""
+    match receiver:
         case Webhook():
-            content = messages.body(notice, fleet)
-            sending.post(way, content, messages.headers(notice, content, way.key, now))
+            content = messages.body(notification, fleet)
+            sending.post(
+                receiver,
+                content,
+                messages.headers(notification, content, receiver.key, now),
+            )
         case Email():
-            sending.mail(way, messages.mail(notice, fleet, way))
+            sending.mail(receiver, messages.mail(notification, fleet, receiver))
 
 
 def rehearse(folder: Path, fleet: str, now: float) -> dict[str, str]:
-    """Send a trial to everybody in the file; return each one's problem, or ""."""
+    """Send a test alert to all receivers; return each one's error, or ""."""
     path = folder / ways.FILE
     content = files.read(path, at_most=ways.FILE_MAX) or b""
     row = AlertRow(
         id=f"trial-{now:.0f}",
         kind="trial",
-        text="this is a trial, nothing is wrong",
+        text="this is a test alert; nothing is wrong",
         began_at=now,
     )
-    found: dict[str, str] = {}
-    for name, way in ways.parse(content, str(path)).items():
+    errors: dict[str, str] = {}
+    for name, receiver in ways.parse(content, str(path)).items():
         try:
-            send(way, Notice(number=0, at=now, row=row), fleet, now)
-            found[name] = ""
+            send(receiver, Notice(number=0, at=now, row=row), fleet, now)
+            errors[name] = ""
         except Unreachable as error:
-            found[name] = str(error)
-    return found
+            errors[name] = str(error)
+    return errors

@@ -1,7 +1,7 @@
-"""How an alert reads in a webhook and in a mail.
+"""Formats an alert as a webhook request or an email.
 
-Webhooks are signed as standardwebhooks.com describes, for which there are libraries in
-most languages. Mails about one alert are one conversation.
+Webhooks are signed as specified by standardwebhooks.com, which has libraries for most
+languages. Emails about one alert form one thread.
 """
 
 import base64
@@ -22,55 +22,57 @@ SUBJECT_MAX = 120
 NAMED_MAX = 20
 
 
-def body(notice: Notice, fleet: str) -> bytes:
-    """Return what is posted to a webhook."""
-    said = {
-        "type": f"alert.{notice.word}",
-        "timestamp": _moment(notice.at).isoformat(),
-        "data": {"fleet": fleet, **msgspec.to_builtins(notice.row)},
+def body(notification: Notice, fleet: str) -> bytes:
+    """Return the JSON body of a webhook request."""
+    payload = {
+        "type": f"alert.{notification.word}",
+        "timestamp": _utc(notification.at).isoformat(),
+        "data": {"fleet": fleet, **msgspec.to_builtins(notification.row)},
     }
-    return msgspec.json.encode(said)
+    return msgspec.json.encode(payload)
 
 
-def headers(notice: Notice, content: bytes, key: bytes, now: float) -> dict[str, str]:
-    """Return who says it, in words that a receiver can check."""
-    found = {
+def headers(
+    notification: Notice, content: bytes, key: bytes, now: float
+) -> dict[str, str]:
+    """Return the headers of a webhook request, signed if there is a key."""
+    fields = {
         "Content-Type": "application/json",
-        "webhook-id": notice.key,
+        "webhook-id": notification.key,
         "webhook-timestamp": f"{now:.0f}",
     }
     if key:
-        signed = f"{notice.key}.{now:.0f}.".encode() + content
-        mark = base64.b64encode(hmac.digest(key, signed, hashlib.sha256)).decode()
-        found["webhook-signature"] = f"v1,{mark}"
-    return found
+        signed = f"{notification.key}.{now:.0f}.".encode() + content
+        signature = base64.b64encode(hmac.digest(key, signed, hashlib.sha256)).decode()
+        fields["webhook-signature"] = f"v1,{signature}"
+    return fields
 
 
-def mail(notice: Notice, fleet: str, way: Email) -> EmailMessage:
-    """Return a mail; the second one about an alert answers the first."""
-    row, made = notice.row, EmailMessage()
+def mail(notification: Notice, fleet: str, receiver: Email) -> EmailMessage:
+    """Build an email. The one for an ended alert replies to that for its start."""
+    row, message = notification.row, EmailMessage()
     first = f"<{row.id}.{fleet}.began@tutti>"
-    is_over = notice.word == "ended"
+    is_over = notification.word == "ended"
     subject = f"{'Ended' if is_over else 'Alert'} in {fleet}: {row.text}"
-    made["Subject"] = line(subject, SUBJECT_MAX)
-    made["From"], made["To"] = way.sender, ", ".join(way.to)
-    made["Date"] = format_datetime(_moment(notice.at))
-    made["Message-ID"] = f"<{row.id}.{fleet}.{notice.word}@tutti>"
-    made["Auto-Submitted"] = "auto-generated"
+    message["Subject"] = line(subject, SUBJECT_MAX)
+    message["From"], message["To"] = receiver.sender, ", ".join(receiver.to)
+    message["Date"] = format_datetime(_utc(notification.at))
+    message["Message-ID"] = f"<{row.id}.{fleet}.{notification.word}@tutti>"
+    message["Auto-Submitted"] = "auto-generated"
     if is_over:
-        made["In-Reply-To"] = made["References"] = first
+        message["In-Reply-To"] = message["References"] = first
     lines: Mapping[str, str] = {
-        "What is so": row.text if not is_over else f"This is over: {row.text}",
+        "Summary": row.text if not is_over else f"Resolved: {row.text}",
         "What to do": "" if is_over else row.advice,
-        "Since": f"{_moment(row.began_at):%Y-%m-%d %H:%M:%S} UTC",
-        "Until": f"{_moment(row.ended_at):%Y-%m-%d %H:%M:%S} UTC" if is_over else "",
-        "Concerns": few(row.subjects, NAMED_MAX),
+        "Since": f"{_utc(row.began_at):%Y-%m-%d %H:%M:%S} UTC",
+        "Until": f"{_utc(row.ended_at):%Y-%m-%d %H:%M:%S} UTC" if is_over else "",
+        "Affects": few(row.subjects, NAMED_MAX),
         "Sites": few(row.sites, NAMED_MAX),
     }
-    said = (f"{key}: {line(text)}" for key, text in lines.items() if text)
-    made.set_content("\n".join((*said, "", "`edgectl alerts` shows all there are.")))
-    return made
+    body_lines = (f"{key}: {line(text)}" for key, text in lines.items() if text)
+    message.set_content("\n".join((*body_lines, "", "List all alerts: edgectl alerts")))
+    return message
 
 
-def _moment(at: float) -> datetime:
+def _utc(at: float) -> datetime:
     return datetime.fromtimestamp(at, UTC)

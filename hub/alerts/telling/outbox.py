@@ -1,8 +1,9 @@
-"""What is still to be told, and to whom: kept on disk, bounded, in order.
+"""The outbox: a persistent, bounded, ordered queue of alert notifications.
 
-Each way has read up to a number, so a way that is new begins with what comes, and one
-that failed goes on where it was. What was sent and not noted before a power cut is sent
-again: receivers know it by its `Notice.key`.
+Each receiver has its own position in the queue. A new receiver starts at the end, and
+one that failed resumes where it stopped. Delivery is at least once: after a power cut a
+notification may be sent again, and receivers can deduplicate it by
+`AlertNotification.key`.
 """
 
 from collections.abc import Iterable
@@ -13,15 +14,15 @@ from msgspec import structs
 from edge.api.alerts import AlertRow
 
 NOTICES_MAX = 200
-"""The newest that are kept: a day of the worst kind (`hub.alerts.course`)."""
+"""Enough for a worst-case day (see `hub.alerts.lifecycle`); older ones are dropped."""
 KEPT_FOR = 2 * 86_400.0
-"""Seconds after which nobody wants to be woken by it."""
+"""Seconds after which a notification is too old to send."""
 FIRST_AGAIN, LAST_AGAIN = 5.0, 3600.0
-"""Seconds until the second try, and between the last ones."""
+"""Seconds before the first retry, and the longest time between retries."""
 
 
 class Notice(msgspec.Struct, frozen=True, kw_only=True):
-    """An alert that began or ended, to be told."""
+    """A queued notification that an alert began or ended."""
 
     number: int
     at: float
@@ -29,28 +30,28 @@ class Notice(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def word(self) -> str:
-        """Return what happened to the alert."""
+        """Return "began" or "ended"."""
         return "ended" if self.row.ended_at else "began"
 
     @property
     def key(self) -> str:
-        """Return what is the same however often it is sent."""
+        """Return the idempotency key, which is the same for every retry."""
         return f"{self.row.id}.{self.word}"
 
 
 class Outbox(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """What is kept when the hub stops."""
+    """The notification queue, stored across hub restarts."""
 
     notices: tuple[Notice, ...] = ()
     """Oldest first."""
     number: int = 0
-    """Of the newest notice there ever was."""
+    """Sequence number of the newest notification ever queued."""
     told: dict[str, int] = {}
-    """Way → number of the last notice that is done with."""
+    """Receiver → sequence number of the last notification delivered to it."""
 
 
 def add(outbox: Outbox, rows: Iterable[AlertRow], now: float) -> Outbox:
-    """Return the outbox with news in it; the oldest make room."""
+    """Append notifications, dropping the oldest if the outbox is full."""
     fresh = tuple(
         Notice(number=number, at=now, row=row)
         for number, row in enumerate(rows, outbox.number + 1)
@@ -62,24 +63,27 @@ def add(outbox: Outbox, rows: Iterable[AlertRow], now: float) -> Outbox:
     )
 
 
-def known(outbox: Outbox, ways: Iterable[str]) -> Outbox:
-    """Return the outbox for these ways: what is new begins now, what is gone goes."""
-    told = {way: outbox.told.get(way, outbox.number) for way in sorted(ways)}
-    return structs.replace(outbox, told=told)
+def known(outbox: Outbox, receivers: Iterable[str]) -> Outbox:
+    """Start new receivers at the end of the queue, and forget removed ones."""
+    positions = {
+        receiver: outbox.told.get(receiver, outbox.number)
+        for receiver in sorted(receivers)
+    }
+    return structs.replace(outbox, told=positions)
 
 
-def due(outbox: Outbox, way: str, now: float) -> Notice | None:
-    """Return what a way is to be told next, None for nothing."""
-    after = outbox.told.get(way, outbox.number)
+def due(outbox: Outbox, receiver: str, now: float) -> Notice | None:
+    """Return a receiver's next notification, or None."""
+    after = outbox.told.get(receiver, outbox.number)
     waiting = (e for e in outbox.notices if e.number > after and now - e.at < KEPT_FOR)
     return next(waiting, None)
 
 
-def done(outbox: Outbox, way: str, notice: Notice) -> Outbox:
-    """Return the outbox after a way was told."""
-    return structs.replace(outbox, told={**outbox.told, way: notice.number})
+def done(outbox: Outbox, receiver: str, notification: Notice) -> Outbox:
+    """Advance a receiver's position past a delivered notification."""
+    return structs.replace(outbox, told={**outbox.told, receiver: notification.number})
 
 
 def rest(failures: int) -> float:
-    """Return the seconds until a way is tried again after so many failures in a row."""
+    """Return the seconds to wait after this many consecutive failures."""
     return float(min(FIRST_AGAIN * 2 ** min(failures - 1, 20), LAST_AGAIN))

@@ -1,10 +1,10 @@
-"""``alerts.toml`` in the hub's folder: who is told of alerts, beside MQTT.
+"""Parses ``alerts.toml`` in the hub's folder: webhook and email alert receivers.
 
 ::
 
     [webhook.ops]
     url = "https://hooks.example.org/tutti"
-    secret = "whsec_…"          # signs what is sent
+    secret = "whsec_…"          # signs the requests
 
     [email.duty]
     server = "smtps://mail.example.org"
@@ -13,7 +13,7 @@
     from = "tutti@example.org"
     to = ["duty@example.org"]
 
-Passwords are here and nowhere else: no answer of the API and no log has them.
+Passwords stay in this file: they never appear in an API response or a log.
 """
 
 import base64
@@ -32,22 +32,22 @@ from edge.names import Name
 
 FILE = "alerts.toml"
 FILE_MAX = 64 * 1024  # bytes
-SECRET_PREFIX = "whsec_"  # noqa: S105 - as standardwebhooks.com has it
-SECRET_LEAST = 24  # bytes, by the same standard
+SECRET_PREFIX = "whsec_"  # noqa: S105 - as in the standardwebhooks.com specification
+SECRET_LEAST = 24  # from the same specification
 PORTS = {"http": 80, "https": 443, "smtp": 587, "smtps": 465}
 
 
 class Webhook(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """An address to which each alert is posted as JSON."""
+    """A URL to which each alert is posted as JSON."""
 
     url: str
     secret: str = ""
     private: bool = False
-    """Whether its name may lead into a private network."""
+    """Whether its host name may resolve to a private address."""
 
     @property
     def key(self) -> bytes:
-        """Return what its messages are signed with, b"" for nothing."""
+        """Return the signing key, or b"" if there is none."""
         return base64.b64decode(self.secret.removeprefix(SECRET_PREFIX))
 
 
@@ -58,7 +58,7 @@ class Email(
     forbid_unknown_fields=True,
     rename={"sender": "from"},
 ):
-    """A mail server, and who gets mail."""
+    """An SMTP server and the recipients of alert emails."""
 
     server: str
     """``smtps://host`` (TLS from the start) or ``smtp://host`` (STARTTLS)."""
@@ -77,9 +77,9 @@ class _File(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tru
 
 
 def parse(content: bytes, source: str) -> dict[str, Way]:
-    """Return the ways by name (``webhook.ops``); raise `ConfigError` naming a bad one.
+    """Return the receivers by name (``webhook.ops``); raise `ConfigError` if invalid.
 
-    ``source`` is for errors. An empty file has none.
+    ``source`` names the file in errors. An empty file has no receivers.
     """
     text = ""
     try:
@@ -91,45 +91,45 @@ def parse(content: bytes, source: str) -> dict[str, Way]:
         file = msgspec.convert(table, _File)
     except msgspec.ValidationError as error:
         raise ConfigError(f"cannot use {source}: {error}") from error
-    found: dict[str, Way] = {f"webhook.{key}": e for key, e in file.webhook.items()}
-    found |= {f"email.{key}": each for key, each in file.email.items()}
-    for name, way in found.items():
-        for problem in _problems(way):
+    receivers: dict[str, Way] = {f"webhook.{key}": e for key, e in file.webhook.items()}
+    receivers |= {f"email.{key}": each for key, each in file.email.items()}
+    for name, receiver in receivers.items():
+        for problem in _problems(receiver):
             raise ConfigError(f"cannot use {name} in {source}: {problem}")
-    return found
+    return receivers
 
 
 def address(url: str) -> tuple[SplitResult, int]:
-    """Return the parts of an address and its port; it was checked before."""
+    """Return the parts and the port of an already validated URL."""
     parts = urlsplit(url)
     return parts, parts.port or PORTS[parts.scheme]
 
 
-def _problems(way: Way) -> Iterator[str]:
-    match way:
+def _problems(receiver: Way) -> Iterator[str]:
+    match receiver:
         case Webhook():
-            yield from _address("url", way.url, ("https", "http"))
-            if way.secret and not _is_secret(way.secret):
-                yield f"secret is none: write {SECRET_PREFIX} and 24 bytes as base64"
+            yield from _url_problems("url", receiver.url, ("https", "http"))
+            if receiver.secret and not _is_secret(receiver.secret):
+                yield f"invalid secret; use {SECRET_PREFIX} and 24 bytes as base64"
         case Email():
-            yield from _address("server", way.server, ("smtps", "smtp"))
-            if way.password and not way.user:
-                yield "there is a password, and no user"
-            for each in (way.sender, *way.to):
-                if not _is_mailbox(each):
-                    yield f"{each!r} is no address; write name@example.org"
+            yield from _url_problems("server", receiver.server, ("smtps", "smtp"))
+            if receiver.password and not receiver.user:
+                yield "password is set but user is not"
+            for mailbox in (receiver.sender, *receiver.to):
+                if not _is_mailbox(mailbox):
+                    yield f"{mailbox!r} is not an email address; use name@example.org"
 
 
-def _address(key: str, url: str, schemes: tuple[str, ...]) -> Iterator[str]:
+def _url_problems(key: str, url: str, schemes: tuple[str, ...]) -> Iterator[str]:
     try:
         parts = urlsplit(url)
         is_good = parts.scheme in schemes and bool(parts.hostname) and parts.port != 0
     except ValueError:
         is_good = False
     if not is_good or not url.isascii() or not url.isprintable() or " " in url:
-        yield f"{key} is no address; write {schemes[0]}://host or {schemes[1]}://host"
+        yield f"{key} is not a valid URL; use {schemes[0]}://host or {schemes[1]}://host"
     elif urlsplit(url).username is not None:
-        yield f"{key} has a login in it: that would stand in logs"
+        yield f"{key} must not contain a login: it would appear in logs"
 
 
 def _is_secret(text: str) -> bool:
@@ -146,6 +146,6 @@ def _is_mailbox(text: str) -> bool:
     return is_word and bool(name and host)
 
 
-def shown(ways: Mapping[str, Way]) -> str:
-    """Return the names of the ways, for logs."""
-    return ", ".join(sorted(ways)) or "none"
+def shown(receivers: Mapping[str, Way]) -> str:
+    """Return the receivers' names for a log line."""
+    return ", ".join(sorted(receivers)) or "none"

@@ -61,7 +61,7 @@ def test_a_thousand_devices_of_one_cause_are_one_alert() -> None:
         watch = course.step(watch, lost, at / 2)
     (alert,) = ongoing(watch)
     assert len(alert.subjects) == 1000
-    assert alert.text.startswith("1000 devices are dead or")
+    assert alert.text.startswith("1000 devices are down or")
 
 
 def test_what_begins_much_later_is_another_alert() -> None:

@@ -48,11 +48,11 @@ def test_a_device_that_is_gone_with_its_work_is_found() -> None:
     assert not found(conditions.gone, made)
     leave(made, N1)
     (silent,) = found(conditions.gone, made)
-    assert silent.text == "n1 is not heard of, and nobody else runs web/web.1"
+    assert silent.text == "n1 is unreachable, and no other device runs web/web.1"
     lost = Neighbour(device=N1.id, name="n1", state="dead")
     made.heard[N2.id] = heard(N2, neighbours=(lost,))
     (dead,) = found(conditions.gone, made)
-    assert dead.text == "n1 is dead, and nobody else runs web/web.1"
+    assert dead.text == "n1 is dead, and no other device runs web/web.1"
     assert dead.after < silent.after
 
 
@@ -98,8 +98,8 @@ def test_devices_and_replicas_that_come_and_go_are_found() -> None:
     often = {"returns": {"n1": 6}, "restarts": {"web/web.1 on n1": 5}}
     texts = [each.text for each in found(conditions.flapping, made, **often)]
     assert texts == [
-        "n1 lost the hub 6 times in an hour",
-        "web/web.1 on n1 was started again 5 times in an hour",
+        "n1 reconnected to the hub 6 times in an hour",
+        "web/web.1 on n1 restarted 5 times in an hour",
     ]
     (rare,) = found(conditions.flapping, made, returns={"n1": 1})
     assert rare.is_lasting

@@ -47,7 +47,7 @@ async def test_an_alert_is_shown_told_and_there_after_a_restart(tmp_path: Path) 
             ("home",),
         )
         (event,) = [each for each in desk.backlog.events if each.kind == "alert"]
-        assert event.text.startswith("device-gone began: n1 is not heard of")
+        assert event.text.startswith("device-gone began: n1 is unreachable")
         assert (event.node, event.site) == ("n1", "home")
         await desk.flush()
     async with desks.open_desk(tmp_path, clock) as desk:

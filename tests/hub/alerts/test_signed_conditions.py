@@ -79,7 +79,7 @@ def test_a_rollout_that_failed_is_found() -> None:
     made.decide()
     made.run(1, staged.N1, N2)
     (text,) = stuck(made)
-    assert text.startswith("revision 2 of web failed and was taken back: web/web@n3")
+    assert text.startswith("revision 2 of web failed and was rolled back: web/web@n3")
 
 
 def test_what_an_operator_paused_is_not_stuck() -> None:

@@ -32,14 +32,18 @@ def test_ways_have_names() -> None:
     ("before", "after", "problem"),
     [
         ("url", "urll", "unknown field `urll`"),
-        ("https:", "ftp:", "webhook.ops in alerts.toml: url is no address"),
-        ("https://", "https://me:pw@", "has a login in it"),
-        (SECRET, "hunter2", "secret is none"),
-        ("smtps:", "http:", "server is no address"),
+        ("https:", "ftp:", "webhook.ops in alerts.toml: url is not a valid URL"),
+        ("https://", "https://me:pw@", "must not contain a login"),
+        (SECRET, "hunter2", "invalid secret"),
+        ("smtps:", "http:", "server is not a valid URL"),
         ('["duty@example.org"]', "[]", "length >= 1"),
-        ("duty@example.org", "a@b\\nBcc: c@d", "is no address"),
+        ("duty@example.org", "a@b\\nBcc: c@d", "is not an email address"),
         ("[email.duty]", "[email.duty", "cannot use alerts.toml"),
-        ("server =", 'password = "hunter2"\nserver =', "there is a password, and no"),
+        (
+            "server =",
+            'password = "hunter2"\nserver =',
+            "password is set but user is not",
+        ),
     ],
 )
 def test_a_bad_file_is_named_with_its_place(
