@@ -1,7 +1,7 @@
-"""What is wrong with a fleet, from one look at it, and what to do about each thing.
+"""The checks of `edgectl doctor`: turn one fleet snapshot into findings with advice.
 
-`examine` is given what was seen and says what it means. A *problem* keeps something
-from working now, a *warning* will; both come with the next command to type.
+A *problem* breaks something now; a *warning* will break something later. Both come with
+the next command to run. Rules shared with the hub's alerts are in `edge.health_rules`.
 """
 
 import re
@@ -25,334 +25,343 @@ from edge.mqtt.events import TOO_OLD
 from edge.placement.left_behind import LeftBehind
 from edge.services import firewalls
 
-CERTIFICATE_WARNED = 14 * DAY  # the hub renews its own long before
+CERTIFICATE_WARNED = 14 * DAY  # the hub renews long before this
 NAMED_MAX = 5
 
 
 class Picture(Struct, frozen=True, kw_only=True):
-    """Everything one look saw; what could not be seen is None or empty."""
+    """Everything `doctor` collected. What it could not collect is None or empty."""
 
     now: float
     operator: str
     key_ends_at: float | None
-    """When root's trust in this machine's key ends, None when it has none."""
+    """When this machine's operator key expires; None if the root key does not trust it.
+    """
     certificate_ends_at: float | None = None
     hubs: tuple[HubRow, ...] = ()
-    """Those that share a database."""
+    """The hub instances that share a database."""
     hub_clock: float | None = None
     hub_asks_for: str = ""
-    """What a restored hub waits for; it decides nothing meanwhile."""
+    """Data that a restored hub is recovering; it makes no decisions until then."""
     are_hub_keys_kept: bool = True
-    """Whether the trust document has the hub's keys, for when its disk is lost."""
+    """Whether the trust document holds the hub's keys, in case its disk is lost."""
     broker_problem: str = ""
     nodes: tuple[NodeRow, ...] = ()
     replicas: tuple[ReplicaRow, ...] = ()
     left_behind: tuple[LeftBehind, ...] = ()
     detached: tuple[str, ...] = ()
-    """Image volumes that a rename or a fresh volume put out of use."""
+    """Image volumes that are unused after a rename or the creation of a new volume."""
     alerts: tuple[AlertRow, ...] = ()
     quiet: Mapping[str, float] = field(default_factory=dict)
-    """Site where somebody works → until when."""
+    """Site under maintenance → end time."""
     events: tuple[Event, ...] = ()
     counters: Mapping[str, int] = field(default_factory=dict)
-    """What the hub refused, by kind and reason."""
+    """Counts of the hub's rejections, by kind and reason."""
     missing_secrets: tuple[str, ...] = ()
     lacking_secrets: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
-    """Secret → devices that should hold its newest version and do not."""
+    """Secret → devices that lack its newest version."""
     refused_logins: Mapping[str, str] = field(default_factory=dict)
-    """Registry → what it says to the fleet's login, where it does not take it."""
+    """Registry → its error, if it rejects the fleet's login."""
     voters: tuple[Standing, ...] = ()
-    """Of sites that have voters, or ``strict`` replicas and none."""
+    """For each site that has voters, or has ``strict`` replicas but no voters."""
     documents: tuple[str, ...] = ()
-    """Sentences about documents the hub showed or hid."""
+    """Warnings about documents that the hub served or withheld."""
     overreaching: Mapping[str, str] = field(default_factory=dict)
-    """Deployment → why its next version would be refused if it says the same."""
+    """Deployment → why an unchanged next revision would be refused."""
 
 
-def examine(picture: Picture) -> tuple[Finding, ...]:
-    """Return what was found, in the order one would mend it."""
-    return tuple(found for check in _CHECKS for found in check(picture))
+def examine(fleet: Picture) -> tuple[Finding, ...]:
+    """Return the findings of all checks, in the order in which to fix them."""
+    return tuple(finding for check in _CHECKS for finding in check(fleet))
 
 
-def _key(picture: Picture) -> Iterator[Finding]:
-    name, ends = picture.operator, picture.key_ends_at
+def _key(fleet: Picture) -> Iterator[Finding]:
+    name, ends = fleet.operator, fleet.key_ends_at
     if ends is None:
-        text = "root names no operator with this machine's key"
-        yield problem("key", text, "edgectl operator add, where the root key is")
-    elif diagnosis := health_rules.check_operator_key(name, ends - picture.now):
-        yield (problem if ends <= picture.now else warning)("key", *diagnosis)
+        text = "this machine's key is not a trusted operator key"
+        yield problem(
+            "key", text, "edgectl operator add, on the machine with the root key"
+        )
+    elif diagnosis := health_rules.check_operator_key(name, ends - fleet.now):
+        yield (problem if ends <= fleet.now else warning)("key", *diagnosis)
     else:
-        yield fine("key", f"{name} may sign for {_days(ends - picture.now)}")
+        yield fine("key", f"key of {name} expires in {_format_days(ends - fleet.now)}")
 
 
-def _certificate(picture: Picture) -> Iterator[Finding]:
-    ends = picture.certificate_ends_at
+def _certificate(fleet: Picture) -> Iterator[Finding]:
+    ends = fleet.certificate_ends_at
     if ends is None:
         return
-    left = _days(ends - picture.now)
-    if ends <= picture.now + CERTIFICATE_WARNED:
-        advice = "look at the hub's log: it renews its certificate by itself"
-        yield warning("certificate", f"the hub's holds for {left} more", advice)
+    text = f"hub certificate expires in {_format_days(ends - fleet.now)}"
+    if ends <= fleet.now + CERTIFICATE_WARNED:
+        advice = "check the hub's log: it should have renewed the certificate"
+        yield warning("certificate", text, advice)
     else:
-        yield fine("certificate", f"the hub's holds for {left} more")
+        yield fine("certificate", text)
 
 
-def _hubs(picture: Picture) -> Iterator[Finding]:
-    for each in picture.hubs:
-        text = f"{each.told}, for {tables.age(each.since, picture.now)}"
-        if each.role == "silent":
-            yield warning("hubs", text, "there: systemctl restart edge-hub")
+def _hubs(fleet: Picture) -> Iterator[Finding]:
+    for hub in fleet.hubs:
+        text = f"{hub.told}, for {tables.age(hub.since, fleet.now)}"
+        if hub.role == "silent":
+            yield warning("hubs", text, "on that hub: systemctl restart edge-hub")
         else:
-            yield fine("hubs", text if picture.hubs[1:] else f"{text}; none follows")
+            yield fine("hubs", text if fleet.hubs[1:] else f"{text}; no standby")
 
 
-def _recovery(picture: Picture) -> Iterator[Finding]:
-    if picture.hub_asks_for:
-        text = f"decides nothing: it lost {picture.hub_asks_for}, and asks the devices"
-        step = "wait a minute; what edgectl events calls lost, deploy again"
-        yield warning("hub", text, step)
-    if not picture.are_hub_keys_kept:
-        text = "its keys are on its own disk alone: without it, devices must join anew"
-        step = "edgectl hub adopt URL --fingerprint F, as edge-hub status shows it"
-        yield warning("hub", text, step)
+def _recovery(fleet: Picture) -> Iterator[Finding]:
+    if fleet.hub_asks_for:
+        text = f"paused while it recovers {fleet.hub_asks_for} from the devices"
+        advice = "wait a minute; then redeploy what `edgectl events` reports as lost"
+        yield warning("hub", text, advice)
+    if not fleet.are_hub_keys_kept:
+        text = "its keys are not backed up: if its disk fails, devices must re-enrol"
+        advice = "edgectl hub adopt URL --fingerprint F, as shown by edge-hub status"
+        yield warning("hub", text, advice)
 
 
-def _clock(picture: Picture) -> Iterator[Finding]:
-    if picture.hub_clock is None:
+def _clock(fleet: Picture) -> Iterator[Finding]:
+    if fleet.hub_clock is None:
         return
-    apart = picture.hub_clock - picture.now
-    if abs(apart) > CLOCK_SKEW_MAX:
-        side = "ahead of" if apart > 0 else "behind"
-        text = f"the hub's is {abs(apart):.0f} s {side} this machine's"
+    skew = fleet.hub_clock - fleet.now
+    if abs(skew) > CLOCK_SKEW_MAX:
+        side = "ahead of" if skew > 0 else "behind"
+        text = f"the hub's clock is {abs(skew):.0f} s {side} this machine's"
         yield warning("clock", text, f"on the machine that is wrong: {CLOCK_ADVICE}")
     else:
-        yield fine("clock", "hub and this machine agree")
+        yield fine("clock", "hub and this machine are in sync")
 
 
-def _broker(picture: Picture) -> Iterator[Finding]:
-    said = [e.text for e in picture.events if e.subject == "broker" and not e.node]
-    if said and TOO_OLD in said[-1]:
+def _broker(fleet: Picture) -> Iterator[Finding]:
+    messages = [e.text for e in fleet.events if e.subject == "broker" and not e.node]
+    if messages and TOO_OLD in messages[-1]:
         yield problem("broker", TOO_OLD, "edge-hub broker FOLDER --for PRODUCT")
-    elif picture.broker_problem:
-        advice = "devices play on; start it, or the hub that runs it"
-        yield problem("broker", picture.broker_problem, advice)
+    elif fleet.broker_problem:
+        advice = "start the broker or the hub that runs it; workloads keep running"
+        yield problem("broker", fleet.broker_problem, advice)
     else:
-        yield fine("broker", "answers, with a certificate of the fleet")
+        yield fine("broker", "reachable, with a valid fleet certificate")
 
 
 def of_broker(check: BrokerCheck) -> Finding:
-    """Return what the hub found when it tried its broker."""
-    found = {"ok": fine, "problem": problem}.get(check.level, warning)
-    return found("broker", check.text, check.advice)
+    """Convert the result of one of the hub's broker tests to a finding."""
+    make_finding = {"ok": fine, "problem": problem}.get(check.level, warning)
+    return make_finding("broker", check.text, check.advice)
 
 
-def _documents(picture: Picture) -> Iterator[Finding]:
+def _documents(fleet: Picture) -> Iterator[Finding]:
     advice = (
-        "what a removed operator signed, deploy or set anew; "
-        "after a restore of the hub, its devices bring the rest back"
+        "deploy or set again whatever a removed operator signed; "
+        "after a hub restore, the rest is recovered from the devices"
     )
-    for text in picture.documents[:NAMED_MAX]:
+    for text in fleet.documents[:NAMED_MAX]:
         yield warning("documents", text, advice)
 
 
 STATES = {
-    "offline": "look at the device's power and network: edge-node status there",
-    "dead": "its neighbours took over what may move; look at its power and network",
-    "partitioned": "look at the network between it and its neighbours",
-    "cut from hub": "look at its uplink; it goes on, and gets nothing new",
-    "relayed": "look at its uplink; it goes on, and gets nothing new",
-    "pending": "edgectl node approve NAME, if you know the device",
-    "leaving": "it handed its work over, and takes part again once edge-node starts",
-    "drained": "edgectl node uncordon NAME, when it may run things again",
-    "cordoned": "edgectl node uncordon NAME, when it may get new things again",
+    "offline": "check its power and network; run edge-node status on the device",
+    "dead": "check its power and network; movable replicas have failed over",
+    "partitioned": "check the network between it and its neighbours",
+    "cut from hub": "check its uplink; it keeps running but gets no updates",
+    "relayed": "check its uplink; it keeps running but gets no updates",
+    "pending": "edgectl node approve NAME, if you recognise the device",
+    "leaving": "it has handed over its replicas and rejoins when edge-node starts",
+    "drained": "edgectl node uncordon NAME, when it should run replicas again",
+    "cordoned": "edgectl node uncordon NAME, when it should accept new replicas",
 }
-"""State of a device that is worth a warning → what to do about it."""
+"""Device state that causes a warning → advice."""
 
 
-def _nodes(picture: Picture) -> Iterator[Finding]:
+def _nodes(fleet: Picture) -> Iterator[Finding]:
     for state, next_step in STATES.items():
-        found = [row.name for row in picture.nodes if row.state == state]
-        if found:
-            names = " ".join(found) if len(found) <= NAMED_MAX else "NAME"
-            step = next_step.replace("NAME", names)
-            yield warning("devices", f"{_named(found)} {state}", step)
-    for row in picture.nodes:
+        matching = [row.name for row in fleet.nodes if row.state == state]
+        if matching:
+            names = " ".join(matching) if len(matching) <= NAMED_MAX else "NAME"
+            advice = next_step.replace("NAME", names)
+            yield warning("devices", f"{_list_names(matching)} {state}", advice)
+    for row in fleet.nodes:
         if row.alarm:
-            step = f"edgectl node revoke {row.name}, and enrol the true one anew"
-            yield problem("devices", f"{row.name}: {row.alarm}", step)
-    members = [row for row in picture.nodes if row.state != "revoked"]
+            advice = (
+                f"edgectl node revoke {row.name}, then enrol the genuine device again"
+            )
+            yield problem("devices", f"{row.name}: {row.alarm}", advice)
+    members = [row for row in fleet.nodes if row.state != "revoked"]
     ready = sum(row.state == "ready" for row in members)
     if members:
         yield fine("devices", f"{ready} of {len(members)} are ready")
     else:
-        step = "edgectl token create makes a join file for some"
-        yield warning("devices", "none has joined this hub", step)
+        advice = "create a join file with edgectl token create"
+        yield warning("devices", "no device has joined this hub", advice)
 
 
-def _unable(picture: Picture) -> Iterator[Finding]:
-    """Name devices that can run no container; each says what it lacks."""
-    unable = [row for row in picture.nodes if row.state == "not ready"]
-    for row in unable[:NAMED_MAX]:
+def _not_ready(fleet: Picture) -> Iterator[Finding]:
+    """Report devices that cannot run containers, each with its own reason."""
+    not_ready = [row for row in fleet.nodes if row.state == "not ready"]
+    for row in not_ready[:NAMED_MAX]:
         text = f"{row.name} is not ready: {row.reason}"
-        yield problem("devices", text, "mend that on the device")
+        yield problem("devices", text, "fix this on the device")
 
 
-def _firewalls(picture: Picture) -> Iterator[Finding]:
-    """Name devices where another firewall drops what containers send."""
-    for row in [each for each in picture.nodes if each.firewall][:NAMED_MAX]:
+def _firewalls(fleet: Picture) -> Iterator[Finding]:
+    """Report devices on which another firewall drops container traffic."""
+    for row in [each for each in fleet.nodes if each.firewall][:NAMED_MAX]:
         text = f"{row.name}: {firewalls.told(row.firewall)}"
         yield problem("devices", text, f"on it: {firewalls.cure(row.firewall)}")
 
 
-def _disks(picture: Picture) -> Iterator[Finding]:
-    """Name devices whose disk is full: what runs there may fail any moment."""
-    full = [(row.name, tables.fullness(row)) for row in picture.nodes]
+def _disks(fleet: Picture) -> Iterator[Finding]:
+    """Report devices with a full disk, where replicas may fail at any time."""
+    full = [(row.name, tables.fullness(row)) for row in fleet.nodes]
     for name, what in [each for each in full if each[1]][:NAMED_MAX]:
         yield problem("devices", f"{name}: {what}", health_rules.disk_advice(name))
 
 
-def _alerts(picture: Picture) -> Iterator[Finding]:
-    """Say what the hub calls wrong; it looks all the time, this is one moment."""
-    # `_volumes` shows these as they are now; an alert outlasts its cause a while.
-    alerts = [each for each in picture.alerts if each.kind != "data-left-behind"]
-    for each in alerts[:NAMED_MAX]:
-        text = f"{each.text}, since {tables.moment(each.began_at)}"
-        yield warning("alerts", text, each.advice)
+def _alerts(fleet: Picture) -> Iterator[Finding]:
+    """Report the hub's alerts, which also cover problems that show only over time."""
+    # `_volumes` reports the current state; an alert outlasts its cause.
+    alerts = [alert for alert in fleet.alerts if alert.kind != "data-left-behind"]
+    for alert in alerts[:NAMED_MAX]:
+        text = f"{alert.text}, since {tables.moment(alert.began_at)}"
+        yield warning("alerts", text, alert.advice)
     if len(alerts) > NAMED_MAX:
         text = f"and {len(alerts) - NAMED_MAX} more"
         yield warning("alerts", text, "edgectl alerts")
-    for site, until in sorted(picture.quiet.items()):
-        text = f"none begins at site {site} until {tables.moment(until)}"
+    for site, until in sorted(fleet.quiet.items()):
+        text = f"silenced at site {site} until {tables.moment(until)}"
         yield warning("alerts", text, f"edgectl maintenance {site} --end")
 
 
-def _sites(picture: Picture) -> Iterator[Finding]:
-    """Say which sites have more devices than can know each other."""
+def _sites(fleet: Picture) -> Iterator[Finding]:
+    """Report sites with more devices than a site plan can hold."""
     sites: dict[str, list[NodeRow]] = {}
-    for row in picture.nodes:
+    for row in fleet.nodes:
         if row.state not in {"revoked", "pending"} and row.schema:
             sites.setdefault(row.site, []).append(row)
     for site, rows in sorted(sites.items()):
-        most = schemas.plan_members(row.schema for row in rows)
-        if len(rows) <= most:
+        limit = schemas.plan_members(row.schema for row in rows)
+        if len(rows) <= limit:
             continue
-        old = [row.name for row in rows if schemas.plan_members([row.schema]) == most]
-        left = f"{len(rows) - most} of {len(rows)} devices have no neighbours"
-        text = f"site {site}: {left}, so nobody takes over what they run"
-        step = f"enrol some at another site: {most} devices can know each other"
-        if most < PLAN_MEMBERS_MAX:
-            step = f"upgrade edge-node on {_named(old)}: it reads of {most} devices"
-        yield warning("sites", text, step)
+        old = [row.name for row in rows if schemas.plan_members([row.schema]) == limit]
+        excess = f"{len(rows) - limit} of {len(rows)} devices have no neighbours"
+        text = f"site {site}: {excess}, so their replicas cannot fail over"
+        advice = f"enrol some at another site: {limit} devices is the limit per site"
+        if limit < PLAN_MEMBERS_MAX:
+            advice = (
+                f"upgrade edge-node on {_list_names(old)}: it supports {limit} devices"
+            )
+        yield warning("sites", text, advice)
 
 
-NO_PLACE = "mend what keeps it from these devices, or add a device that suits it"
+NO_PLACE = "fix what excludes these devices, or add a suitable device"
 
 
 COMMAND = re.compile(r"`(edgectl [^`]+)`")
 
 
-def advised(text: str, otherwise: str) -> str:
-    """Return the command that a sentence names: who wrote it may know what helps."""
-    named = COMMAND.search(text)
-    return named[1] if named else otherwise
+def advised(text: str, default: str) -> str:
+    """Return the `edgectl` command quoted in a message, or the default advice."""
+    match = COMMAND.search(text)
+    return match[1] if match else default
 
 
-def _replicas(picture: Picture) -> Iterator[Finding]:
-    ill = [row for row in picture.replicas if not row.healthy]
-    for row in ill[:NAMED_MAX]:
+def _replicas(fleet: Picture) -> Iterator[Finding]:
+    unhealthy = [row for row in fleet.replicas if not row.healthy]
+    for row in unhealthy[:NAMED_MAX]:
         name = f"{row.deployment}/{row.replica}"
         place = f" on {row.node}" if row.node else ""
         text = f"{name}{place} {row.state}: {row.reason or 'not healthy'}"
-        step = f"edgectl describe node {row.node}" if row.node else NO_PLACE
-        yield problem("replicas", text, advised(row.reason, step))
-    if len(ill) > NAMED_MAX:
-        text = f"and {len(ill) - NAMED_MAX} more that are not healthy"
+        advice = f"edgectl describe node {row.node}" if row.node else NO_PLACE
+        yield problem("replicas", text, advised(row.reason, advice))
+    if len(unhealthy) > NAMED_MAX:
+        text = f"and {len(unhealthy) - NAMED_MAX} more that are not healthy"
         yield problem("replicas", text, "edgectl ps")
-    if not ill:
-        count = counted(len(picture.replicas), "replica")
-        yield fine("replicas", f"{count}, all healthy" if picture.replicas else "none")
+    if not unhealthy:
+        count = counted(len(fleet.replicas), "replica")
+        yield fine("replicas", f"{count}, all healthy" if fleet.replicas else "none")
 
 
-def _volumes(picture: Picture) -> Iterator[Finding]:
-    for volume in picture.left_behind[:NAMED_MAX]:
+def _volumes(fleet: Picture) -> Iterator[Finding]:
+    for volume in fleet.left_behind[:NAMED_MAX]:
         remove = (
             f"`edgectl volumes remove {volume.name}` deletes it if it is not needed"
         )
         yield problem("volumes", f"{volume.summary}; {remove}", volume.command)
-    if len(picture.left_behind) > NAMED_MAX:
-        text = f"and {len(picture.left_behind) - NAMED_MAX} more that were left behind"
+    if len(fleet.left_behind) > NAMED_MAX:
+        text = f"and {len(fleet.left_behind) - NAMED_MAX} more that were left behind"
         yield problem("volumes", text, "edgectl volumes")
-    if picture.detached:
-        text = f"no replica mounts the data in {_named(picture.detached)} any more"
+    if fleet.detached:
+        text = f"no replica mounts the data in {_list_names(fleet.detached)} any more"
         advice = (
-            "name the volume in `volumes` of the manifest, or edgectl volumes remove"
+            "add the volume to `volumes` in the manifest, or edgectl volumes remove"
         )
         yield warning("volumes", text, advice)
 
 
-def _overreach(picture: Picture) -> Iterator[Finding]:
-    found = sorted(picture.overreaching.items())
-    for name, why in found[:NAMED_MAX]:
-        text = f"{name} runs on, but its next version would be refused: {why}"
-        step = f"settle that before you deploy {name} again; new devices wait for it"
-        yield warning("deployments", text, step)
-    if len(found) > NAMED_MAX:
-        names = _named(name for name, _ in found[NAMED_MAX:])
-        text = f"so it is with {names}"
-        yield warning("deployments", text, "edgectl plan FILE says why")
+def _deployments(fleet: Picture) -> Iterator[Finding]:
+    refused = sorted(fleet.overreaching.items())
+    for name, why in refused[:NAMED_MAX]:
+        text = f"{name} keeps running, but its next revision would be refused: {why}"
+        advice = f"fix this before you deploy {name} again; new devices wait for it"
+        yield warning("deployments", text, advice)
+    if len(refused) > NAMED_MAX:
+        names = _list_names(name for name, _ in refused[NAMED_MAX:])
+        text = f"the same applies to {names}"
+        yield warning("deployments", text, "edgectl plan FILE shows the reason")
 
 
 CUT = "event: too-many"
-"""Counts what the hub did not keep of a device that had much to tell: no fault."""
+"""Counts events dropped because a device sent too many; this is not a fault."""
 
 
 REVOKED = "revoked"
-"""The reason for whatever a revoked device still sends, as is to be expected."""
+"""The rejection reason for messages from a revoked device, which are expected."""
 
 
-def _refusals(picture: Picture) -> Iterator[Finding]:
-    """Refusals are counted since the hub started; each kind has a name."""
-    known = {
+def _refusals(fleet: Picture) -> Iterator[Finding]:
+    """Report the messages that the hub has rejected since it started."""
+    counts = {
         name: count
-        for name, count in picture.counters.items()
+        for name, count in fleet.counters.items()
         if count and name != CUT and not name.endswith(f": {REVOKED}")
     }
-    if not known:
+    if not counts:
         return
-    refused = (each.text for each in picture.events if each.kind == "refused")
+    refused = (each.text for each in fleet.events if each.kind == "refused")
     last = [text for text in refused if not text.startswith(f"{REVOKED}:")][-1:]
-    text = f"{sum(known.values())} since the hub started ({_named(known)})"
-    said = "".join(f", the last: {each}" for each in last)
-    yield warning("refusals", text + said, "edgectl events: who sends what is wrong?")
+    text = f"{sum(counts.values())} since the hub started ({_list_names(counts)})"
+    suffix = "".join(f", the last: {each}" for each in last)
+    yield warning("refusals", text + suffix, "find the sender with edgectl events")
 
 
-def _secrets(picture: Picture) -> Iterator[Finding]:
-    for name in picture.missing_secrets:
+def _secrets(fleet: Picture) -> Iterator[Finding]:
+    for name in fleet.missing_secrets:
         yield problem("secrets", *health_rules.missing_secret(name))
-    for name, devices in sorted(picture.lacking_secrets.items()):
-        text = f"{name} is not sealed to {_named(devices)}"
+    for name, devices in sorted(fleet.lacking_secrets.items()):
+        text = f"{name} is not sealed to {_list_names(devices)}"
         yield problem("secrets", text, "edgectl secret sync")
 
 
-def _logins(picture: Picture) -> Iterator[Finding]:
-    for name, why in sorted(picture.refused_logins.items()):
+def _logins(fleet: Picture) -> Iterator[Finding]:
+    for name, why in sorted(fleet.refused_logins.items()):
         yield problem("registries", why, f"edgectl registry login {name}")
 
 
-def _voters(picture: Picture) -> Iterator[Finding]:
-    heard = {row.name for row in picture.nodes if row.reporting}
-    for each in picture.voters:
-        site, step = each.site, f"edgectl site voters {each.site}"
-        silent = sorted(set(each.voters) - heard)
-        if not each.version:
-            text = f"site {site} has none, so its strict replicas do not run"
-            yield problem("voters", text, f"{step} --set N1,N2,N3")
-        elif len(each.voters) - len(silent) < each.majority:
-            text = f"site {site}: {_named(silent)} not heard of, {each.majority} needed"
-            yield warning("voters", f"{text} for a lease", step)
-        for gone in each.gone:
-            text = f"site {site}: {gone} votes and is no approved device there"
-            yield warning("voters", text, f"{step} --remove {gone}")
+def _voters(fleet: Picture) -> Iterator[Finding]:
+    online = {row.name for row in fleet.nodes if row.reporting}
+    for voting in fleet.voters:
+        site, advice = voting.site, f"edgectl site voters {voting.site}"
+        offline = sorted(set(voting.voters) - online)
+        if not voting.version:
+            text = f"site {site} has no voters, so its strict replicas do not run"
+            yield problem("voters", text, f"{advice} --set N1,N2,N3")
+        elif len(voting.voters) - len(offline) < voting.majority:
+            text = f"site {site}: {_list_names(offline)} unreachable"
+            yield warning(
+                "voters", f"{text}, {voting.majority} needed for a lease", advice
+            )
+        for gone in voting.gone:
+            text = f"site {site}: voter {gone} is not an approved device of the site"
+            yield warning("voters", text, f"{advice} --remove {gone}")
 
 
 _CHECKS: tuple[Callable[[Picture], Iterator[Finding]], ...] = (
@@ -364,14 +373,14 @@ _CHECKS: tuple[Callable[[Picture], Iterator[Finding]], ...] = (
     _broker,
     _documents,
     _nodes,
-    _unable,
+    _not_ready,
     _firewalls,
     _disks,
     _sites,
     _secrets,
     _logins,
     _voters,
-    _overreach,
+    _deployments,
     _replicas,
     _volumes,
     _alerts,
@@ -379,9 +388,9 @@ _CHECKS: tuple[Callable[[Picture], Iterator[Finding]], ...] = (
 )
 
 
-def _named(names: Iterable[str]) -> str:
+def _list_names(names: Iterable[str]) -> str:
     return few(sorted(names), NAMED_MAX)
 
 
-def _days(seconds: float) -> str:
+def _format_days(seconds: float) -> str:
     return f"{seconds / DAY:.0f} days"

@@ -1,4 +1,4 @@
-"""`edgectl doctor`: look at everything once, and say what to do about it."""
+"""`edgectl doctor`: check the fleet for problems and suggest fixes."""
 
 import ssl
 
@@ -29,156 +29,154 @@ MQTT_PORT = 8883
 
 @click.command()
 @click.option(
-    "--broker", is_flag=True, help="Have the hub try its broker, too; takes seconds."
+    "--broker", is_flag=True, help="Also test the MQTT broker (takes a few seconds)."
 )
 @shared
 def doctor(chosen: Chosen, *, broker: bool) -> None:
-    """Say what is wrong and what to do about it; 1 when there is a problem."""
-    found = examined(chosen, with_broker=broker)
-    terminal.show(chosen.data(found) if chosen.is_json else findings.lines(found))
-    count = findings.problems(found)
+    """Check the fleet for problems and suggest fixes. Exits with 1 on a problem."""
+    results = examined(chosen, with_broker=broker)
+    terminal.show(chosen.data(results) if chosen.is_json else findings.lines(results))
+    count = findings.problems(results)
     if count:
-        raise Ended(Exit.FAILURE, f"cannot call it well: {counted(count, 'problem')}")
+        raise Ended(Exit.FAILURE, f"doctor found {counted(count, 'problem')}")
 
 
 def examined(chosen: Chosen, *, with_broker: bool = False) -> tuple[Finding, ...]:
-    """Return the findings, as far as one can look without what is broken."""
+    """Run the checks, stopping early if the context or the hub is unusable."""
     try:
         name, context = contexts.get(chosen.context)
-        opened = open_fleet(name)
+        fleet = open_fleet(name)
     except EdgeError as error:
         advice = checkup.advised(str(error), "edgectl context list")
         return (findings.problem("context", str(error), advice),)
-    first = findings.fine("context", f"{name}, fleet {context.fleet}")
-    with opened:
+    context_ok = findings.fine("context", f"{name}, fleet {context.fleet}")
+    with fleet:
         try:
-            seen = _look(opened)
+            snapshot = _collect(fleet)
         except EdgeError as error:
             advice = _advice(error)
-            return (first, findings.problem("hub", str(error), advice))
-        hub = findings.fine("hub", f"{opened.hub.address} answers")
-        tried = _try_broker(opened) if with_broker else ()
-        return (first, hub, *checkup.examine(seen), *tried)
+            return (context_ok, findings.problem("hub", str(error), advice))
+        hub = findings.fine("hub", f"{fleet.hub.address} answers")
+        broker = _test_broker(fleet) if with_broker else ()
+        return (context_ok, hub, *checkup.examine(snapshot), *broker)
 
 
-def _try_broker(opened: Fleet) -> tuple[Finding, ...]:
+def _test_broker(fleet: Fleet) -> tuple[Finding, ...]:
     try:
-        return tuple(map(checkup.of_broker, opened.hub.check_broker()))
+        return tuple(map(checkup.of_broker, fleet.hub.check_broker()))
     except EdgeError as error:
-        return (findings.problem("broker", str(error), "look at the hub's log"),)
+        return (findings.problem("broker", str(error), "check the hub's log"),)
 
 
 def _advice(error: EdgeError) -> str:
-    """Return what to do where nothing can be looked at."""
+    """Return the advice for a hub that is unreachable or denies access."""
     if code_of(error) is Exit.NOT_ALLOWED:
-        return "ask whoever has the root key: edgectl operator list, add, renew"
-    return "see that edge-hub runs and its port is open"
+        return "ask the holder of the root key: edgectl operator list, add, renew"
+    return "check that edge-hub is running and its port is open"
 
 
-def _look(opened: Fleet) -> Picture:
-    opened.sync_trust()
-    handout.learn(opened)
-    opened.fetch("deployment/", "voters/", "maintenance/")
-    hub = opened.hub
-    word = hub.word()
+def _collect(fleet: Fleet) -> Picture:
+    fleet.sync_trust()
+    handout.learn(fleet)
+    fleet.fetch("deployment/", "voters/", "maintenance/")
+    hub = fleet.hub
+    info = hub.word()
     rows = Rows(nodes=hub.nodes(), replicas=hub.replicas())
-    found = holders.sort_devices(opened, rows, lambda _: False)
-    operator, ends_at = _operator(opened)
+    devices = holders.sort_devices(fleet, rows, lambda _: False)
+    operator, ends_at = _operator(fleet)
     return Picture(
-        now=opened.now(),
+        now=fleet.now(),
         operator=operator,
         key_ends_at=ends_at,
-        certificate_ends_at=_certificate_end(opened),
+        certificate_ends_at=_certificate_expiry(fleet),
         hubs=hub.hubs(),
         hub_clock=hub.clock(),
-        hub_asks_for=word.asks_for,
-        are_hub_keys_kept=not word.box,
-        broker_problem=_broker_problem(opened),
+        hub_asks_for=info.asks_for,
+        are_hub_keys_kept=not info.box,
+        broker_problem=_broker_problem(fleet),
         nodes=rows.nodes,
         replicas=rows.replicas,
-        left_behind=device_rows.left_behind(rows.nodes, rows.replicas, opened.ledger),
+        left_behind=device_rows.left_behind(rows.nodes, rows.replicas, fleet.ledger),
         detached=left_behind.detached(
-            opened.ledger.deployments, device_rows.nodes(rows.nodes, opened.ledger)
+            fleet.ledger.deployments, device_rows.nodes(rows.nodes, fleet.ledger)
         ),
-        alerts=_alerts(opened),
-        quiet=opened.ledger.quiet(opened.now()),
+        alerts=_alerts(fleet),
+        quiet=fleet.ledger.quiet(fleet.now()),
         events=hub.last_events(),
         counters=hub.counters(),
-        missing_secrets=_missing(opened.ledger),
-        lacking_secrets=_lacking(found),
-        refused_logins=registry_logins.refused(opened),
+        missing_secrets=_missing_secrets(fleet.ledger),
+        lacking_secrets=_unsealed_secrets(devices),
+        refused_logins=registry_logins.refused(fleet),
         voters=tuple(
-            voting.standing(opened.ledger, site, rows.nodes)
-            for site in voting.concerned(opened.ledger, rows.replicas)
+            voting.standing(fleet.ledger, site, rows.nodes)
+            for site in voting.concerned(fleet.ledger, rows.replicas)
         ),
-        documents=tuple(opened.problems),
-        overreaching=leftovers.overreaching(
-            hub.documents("deployment/"), opened.ledger
-        ),
+        documents=tuple(fleet.problems),
+        overreaching=leftovers.overreaching(hub.documents("deployment/"), fleet.ledger),
     )
 
 
-def _alerts(opened: Fleet) -> tuple[AlertRow, ...]:
-    """Return what the hub calls wrong; an older one has no word for it."""
+def _alerts(fleet: Fleet) -> tuple[AlertRow, ...]:
+    """Return the hub's open alerts; an older hub has no such endpoint."""
     try:
-        found, _ = opened.hub.alerts_since("", 0.0)
+        response, _ = fleet.hub.alerts_since("", 0.0)
     except ConfigError:
         return ()
-    return found.alerts if found else ()
+    return response.alerts if response else ()
 
 
-def _operator(opened: Fleet) -> tuple[str, float | None]:
-    """Return this machine's operator and when root's trust in it ends."""
-    path = opened.folder / OPERATOR_KEY
+def _operator(fleet: Fleet) -> tuple[str, float | None]:
+    """Return the name of this machine's operator and when its key expires."""
+    path = fleet.folder / OPERATOR_KEY
     if not path.exists():
         return "nobody", None
     key = keys.read(path)
-    found = [each for each in opened.trust.operators if each.key == key.public]
-    return (found[0].name, found[0].expires_at) if found else (key.name, None)
+    matches = [each for each in fleet.trust.operators if each.key == key.public]
+    return (matches[0].name, matches[0].expires_at) if matches else (key.name, None)
 
 
-def _certificate_end(opened: Fleet) -> float | None:
-    ends = opened.certificate.get("notAfter")
+def _certificate_expiry(fleet: Fleet) -> float | None:
+    ends = fleet.certificate.get("notAfter")
     return float(ssl.cert_time_to_seconds(str(ends))) if ends else None
 
 
-def _broker_problem(opened: Fleet) -> str:
-    """Return why the broker cannot be used from here, "" when it answers."""
-    url = next((hub.broker for hub in opened.trust.hubs), "")
+def _broker_problem(fleet: Fleet) -> str:
+    """Return why the broker is unreachable from here, or "" if it answers."""
+    url = next((hub.broker for hub in fleet.trust.hubs), "")
     if not url:
-        return "root names no broker"
+        return "the trust document lists no broker"
     try:
-        at = web.address(f"https://{url.partition('://')[2]}", port=MQTT_PORT)
-        context = tls.client_context(opened.trust.ca.encode())
-        with web.Connection(at, context) as connection:
+        address = web.address(f"https://{url.partition('://')[2]}", port=MQTT_PORT)
+        context = tls.client_context(fleet.trust.ca.encode())
+        with web.Connection(address, context) as connection:
             connection.open()
     except EdgeError as error:
         return str(error)
     return ""
 
 
-def _missing(ledger: Ledger) -> tuple[str, ...]:
+def _missing_secrets(ledger: Ledger) -> tuple[str, ...]:
     return tuple(
         full
-        for each in ledger.deployments.values()
-        for name in recipients.wanted(each)
+        for deployment in ledger.deployments.values()
+        for name in recipients.wanted(deployment)
         if not sealed.newest(
-            sealed.copies(ledger, full := f"{each.name}/{name}", each.scope)
+            sealed.copies(ledger, full := f"{deployment.name}/{name}", deployment.scope)
         )
     )
 
 
-def _lacking(known: Holders) -> dict[str, tuple[str, ...]]:
-    """Return who is to hold a secret and does not, or may not and needs it."""
-    ledger = known.opened.ledger
-    found: dict[str, tuple[str, ...]] = {}
-    for deployment in known.opened.own_deployments():
+def _unsealed_secrets(secret_holders: Holders) -> dict[str, tuple[str, ...]]:
+    """Return, per secret, the devices that need it but lack it or may not hold it."""
+    ledger = secret_holders.opened.ledger
+    unsealed: dict[str, tuple[str, ...]] = {}
+    for deployment in secret_holders.opened.own_deployments():
         for name in recipients.wanted(deployment):
             full = f"{deployment.name}/{name}"
             heads = sealed.copies(ledger, full, deployment.scope)
-            devices = {each.id: each for each in known.of(deployment, name)}
+            devices = {each.id: each for each in secret_holders.of(deployment, name)}
             lacking = sealed.lacking(heads, sealed.newest(heads), devices)
-            left = known.without(deployment, name, devices.values())
-            if lacking or left:
-                found[full] = (*(devices[one].name for one in lacking), *left)
-    return found
+            excluded = secret_holders.without(deployment, name, devices.values())
+            if lacking or excluded:
+                unsealed[full] = (*(devices[key].name for key in lacking), *excluded)
+    return unsealed

@@ -77,7 +77,7 @@ def test_a_firewall_that_cuts_containers_off_is_named_with_the_cure():
     ("count", "old", "said", "step"),
     [
         (251, 0, "1 of 251 devices", "another site: 250 devices"),
-        (101, 1, "1 of 101 devices", "upgrade edge-node on n0: it reads of 100"),
+        (101, 1, "1 of 101 devices", "upgrade edge-node on n0: it supports 100"),
     ],
 )
 def test_a_site_that_is_too_large_is_named_with_what_to_do(count, old, said, step):
@@ -177,7 +177,7 @@ def test_who_was_revoked_is_missed_by_nobody():
 def test_a_hub_that_no_device_joined_is_no_healthy_fleet():
     """So it looks when a hub was begun anew, and its devices trust the old one."""
     (found,) = trouble(nodes=())
-    assert found.text == "none has joined this hub"
+    assert found.text == "no device has joined this hub"
 
 
 def test_events_that_were_too_many_are_no_refusals():
@@ -205,7 +205,7 @@ def test_a_replica_without_a_device_is_told_as_such():
     """There is no device to describe."""
     (found,) = trouble(replicas=(replica(node="", state="waiting"),))
     assert " on " not in found.text
-    assert "keeps it from these devices" in found.advice
+    assert "excludes these devices" in found.advice
 
 
 def test_what_a_device_advises_is_the_advice():
@@ -243,7 +243,7 @@ def test_a_minority_of_silent_voters_is_no_trouble():
 def test_too_many_silent_voters_are_named():
     """No lease comes about without them."""
     (found,) = voters(voters=("n2", "n3", "n4"))
-    assert found.text == "site home: n3, n4 not heard of, 2 needed for a lease"
+    assert found.text == "site home: n3, n4 unreachable, 2 needed for a lease"
 
 
 def test_a_voter_that_is_gone_comes_with_the_command_that_removes_it():
