@@ -1,1 +1,1 @@
-"""Open this to change routes, what fills their answers, sessions, the server."""
+"""The hub's HTTPS API: routes, response builders, sessions and the server."""

@@ -1,4 +1,7 @@
-"""Links to the dashboard over HTTPS: only unscoped operators make and revoke them."""
+"""API routes for read-only access: dashboard links and MQTT certificates.
+
+Only operators without a scope may create or revoke them.
+"""
 
 import base64
 import secrets
@@ -26,23 +29,22 @@ from hub.keys.links import GuestLink
 WISH_MAX = 4096  # bytes
 CONFLICT = 409
 SECRET_BYTES = 10
-"""80 bits: nobody guesses them, and somebody may have to type them on a television."""
+"""80 bits: too many to guess, yet few enough to type on a television."""
 ENTER = "/enter/"
-"""What the path of a link begins with."""
 
 Endpoint = Callable[[Request], Awaitable[Response]]
 
 
 class LinkRoutes:
-    """``url`` is where browsers reach the hub, "" where they do not."""
+    """Routes that create, list and revoke read-only dashboard links."""
 
     def __init__(self, desk: Desk, url: str) -> None:
-        """Read nothing yet."""
+        """``url`` is the dashboard's public URL, or "" if it is disabled."""
         self._desk = desk
         self._url = url
 
     def routes(self, guarded: Callable[[Endpoint], Endpoint]) -> list[Route]:
-        """Return what operators may ask."""
+        """Return the routes, each wrapped in the session check ``guarded``."""
         return [
             Route("/v1/links", guarded(self.make), methods=["POST"]),
             Route("/v1/links", guarded(self.list), methods=["GET"]),
@@ -50,66 +52,66 @@ class LinkRoutes:
         ]
 
     async def list(self, _request: Request) -> Response:
-        """Return the links that are good."""
-        found = links.rows(self._good(), self._desk.state.ledger)
-        return requests.as_json(Links(links=found))
+        """List the valid links."""
+        rows = links.rows(self._valid_links(), self._desk.state.ledger)
+        return requests.as_json(Links(links=rows))
 
     async def make(self, request: Request) -> Response:
-        """Make a link; its address is told this once."""
+        """Create a link. Its URL is returned only this once."""
         operator = require_unscoped(request, self._desk.state.ledger, "make a link")
         if not self._url:
-            problem = "this hub shows no pages to phones and walls: set `dashboard`"
+            problem = "the hub's shared dashboard is disabled: set `dashboard`"
             raise RequestError(
                 BAD_REQUEST, "no-dashboard", f"{problem} in its hub.toml"
             )
-        wish = await _wish(request)
+        spec = await _read_link_request(request)
         secret = base64.b32encode(secrets.token_bytes(SECRET_BYTES)).decode().lower()
         now = self._desk.clock()
         link = GuestLink(
-            name=wish.name,
+            name=spec.name,
             digest=links.digest(secret),
-            shows=wish.shows,
+            shows=spec.shows,
             key=request.state.operator,
             made_at=now,
-            ends_at=now + wish.lasts,
+            ends_at=now + spec.lasts,
         )
-        await self._desk.keep(links.KEPT, lambda _: self._with(link))
-        text = f"a link shows {link.shows}: who has it may look"
+        await self._desk.keep(links.KEPT, lambda _: self._encode_with(link))
+        text = f"created a read-only dashboard link that shows {link.shows}"
         self._desk.tell("link", link.name, text, operator=operator)
-        made = LinkMade(url=f"{self._url}{ENTER}{secret}", ends_at=link.ends_at)
-        return requests.as_json(made)
+        created = LinkMade(url=f"{self._url}{ENTER}{secret}", ends_at=link.ends_at)
+        return requests.as_json(created)
 
     async def revoke(self, request: Request) -> Response:
-        """End a link; who looks by it sees no more."""
+        """Revoke a link; browsers that use it lose access."""
         operator = require_unscoped(request, self._desk.state.ledger, "revoke a link")
         name = request.path_params["name"]
-        await self._desk.keep(links.KEPT, lambda _: self._without(name))
+        await self._desk.keep(links.KEPT, lambda _: self._encode_without(name))
         self._desk.changes.notify()
         self._desk.tell("link", name, "the link was revoked", operator=operator)
         return await self.list(request)
 
-    def _good(self) -> tuple[GuestLink, ...]:
-        kept = links.parse(self._desk.kept(links.KEPT))
-        return links.good(kept, self._desk.state.ledger, self._desk.clock())
+    def _valid_links(self) -> tuple[GuestLink, ...]:
+        stored = links.parse(self._desk.kept(links.KEPT))
+        return links.good(stored, self._desk.state.ledger, self._desk.clock())
 
-    def _with(self, link: GuestLink) -> str:
-        found = self._good()
-        if any(each.name == link.name for each in found):
-            problem = f"there is a link {link.name!r} already; revoke it, or use --name"
+    def _encode_with(self, link: GuestLink) -> str:
+        valid = self._valid_links()
+        if any(each.name == link.name for each in valid):
+            problem = f"link {link.name!r} already exists; revoke it or use --name"
             raise RequestError(CONFLICT, "conflict", problem)
-        if len(found) >= links.LINKS_MAX:
-            problem = f"there are {len(found)} links already; revoke some"
+        if len(valid) >= links.LINKS_MAX:
+            problem = f"there are {len(valid)} links already; revoke some"
             raise RequestError(BAD_REQUEST, "too-many", problem)
-        return links.written((*found, link))
+        return links.written((*valid, link))
 
-    def _without(self, name: str) -> str:
-        found = self._good()
-        rest = [each for each in found if each.name != name]
-        if len(rest) == len(found):
+    def _encode_without(self, name: str) -> str:
+        valid = self._valid_links()
+        remaining = [each for each in valid if each.name != name]
+        if len(remaining) == len(valid):
             raise RequestError(
                 NOT_FOUND, "not-found", f"there is no link {name[:63]!r}"
             )
-        return links.written(rest)
+        return links.written(remaining)
 
 
 def require_unscoped(request: Request, ledger: Ledger, action: str) -> str:
@@ -121,9 +123,11 @@ def require_unscoped(request: Request, ledger: Ledger, action: str) -> str:
     return readers.operator_name(ledger, key)
 
 
-async def _wish(request: Request) -> LinkWish:
-    none = Hold(Shares(all_max=0, each_max=0), "")  # it is too small to count
-    body = await requests.body(request, WISH_MAX, none)
+async def _read_link_request(request: Request) -> LinkWish:
+    no_quota = Hold(
+        Shares(all_max=0, each_max=0), ""
+    )  # too small to need a memory quota
+    body = await requests.body(request, WISH_MAX, no_quota)
     try:
         return msgspec.json.decode(body, type=LinkWish)
     except (msgspec.MsgspecError, RecursionError) as error:
@@ -131,7 +135,10 @@ async def _wish(request: Request) -> LinkWish:
 
 
 class CertificateRoutes(Struct):
-    """Certificates are issued elsewhere, in answer to a signed request."""
+    """Routes that list and revoke read-only MQTT certificates.
+
+    Certificates are issued elsewhere, in response to a signed request.
+    """
 
     desk: Desk
 

@@ -1,4 +1,4 @@
-"""The revocation list for a broker's machine to fetch, and the questions of doctor."""
+"""API routes for the MQTT broker: certificate revocation list (CRL) and tests."""
 
 from collections.abc import Callable
 
@@ -17,15 +17,15 @@ DAY = 24 * 3600.0
 
 
 class BrokerRoutes(Struct):
-    """``admit`` raises for an address that asked too often."""
+    """The broker routes. ``admit`` raises if a client exceeds its rate limit."""
 
     desk: Desk
     admit: Callable[[Request], object]
     made: tuple[object, bytes] = (None, b"")
-    """The last list, behind what it was made of."""
+    """The cache key and content of the last CRL."""
 
     async def crl(self, request: Request) -> Response:
-        """Return the list to anybody: it is made anew daily, and when it changes."""
+        """Return the CRL (public). It is regenerated daily and on every change."""
         self.admit(request)
         async with self.desk.settled() as state:
             now = self.desk.clock()
@@ -36,8 +36,8 @@ class BrokerRoutes(Struct):
         return Response(self.made[1], media_type=PEM)
 
     async def checks(self, _request: Request) -> Response:
-        """Try the broker, and return what was found."""
+        """Test the broker and return the results."""
         if not self.desk.agenda.has_examiner:
-            problem = "cannot try the broker: it has not started; see the hub's log"
+            problem = "cannot test the broker: it has not started; see the hub's log"
             raise RequestError(CONFLICT, "no-broker", problem)
         return requests.as_json(await self.desk.agenda.examine())

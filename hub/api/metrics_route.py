@@ -1,6 +1,6 @@
-"""`/metrics`: the fleet for Prometheus, to whom an operator gave a token.
+"""`/metrics`: fleet metrics for Prometheus, authenticated by a bearer token.
 
-A large fleet is written down in parts, and everybody else has a turn between them.
+A large fleet is rendered in batches, so that other requests are not blocked.
 """
 
 import asyncio
@@ -19,22 +19,21 @@ from hub.integrations.exposition import CONTENT_TYPE, Exposition
 from hub.store.credentials import REVOKED_TOKENS
 
 AT_ONCE = 50
-"""Devices until somebody else has a turn: about 5 ms."""
+"""Devices rendered before yielding to the event loop: about 5 ms."""
 
 
 class Metrics:
-    """The endpoint; ``admit`` raises for an address that was refused too often."""
+    """The Prometheus endpoint. ``admit`` raises if a client exceeds its rate limit."""
 
     def __init__(
         self, desk: Desk, version: str, admit: Callable[[Request], object]
     ) -> None:
-        """Read nothing yet."""
         self._desk = desk
         self._version = version
         self._admit = admit
 
     async def answer(self, request: Request) -> Response:
-        """Return the metrics to whoever shows a token."""
+        """Return the metrics if the request has a valid token."""
         scheme, _, token = request.headers.get("authorization", "").partition(" ")
         ledger, revoked = self._desk.state.ledger, self._desk.kept(REVOKED_TOKENS)
         reader = tokens.reader(token.strip(), ledger, revoked)
@@ -42,8 +41,10 @@ class Metrics:
             self._admit(request)
             problem = "no integration has this token: see `edgectl integrations`"
             raise RequestError(UNAUTHORISED, "no-token", problem)
-        found = await self._exposition()
-        return Response("".join(found.text()), headers={"Content-Type": CONTENT_TYPE})
+        exposition = await self._exposition()
+        return Response(
+            "".join(exposition.text()), headers={"Content-Type": CONTENT_TYPE}
+        )
 
     async def revoked(self, _request: Request) -> Response:
         """Return the enabled integrations whose token is refused."""
@@ -52,17 +53,17 @@ class Metrics:
         return requests.as_json(RevokedIntegrations(names=names))
 
     async def _exposition(self) -> Exposition:
-        found, view = Exposition(), self._desk.state.view(self._desk.clock())
-        metrics.hub(found, self._version, self._desk.backlog.counters)
-        metrics.deployments(found, rows.deployments(view))
-        for count, (name, standing) in enumerate(view.standings.items()):
-            if not standing.is_revoked:
-                ends = (each.not_after for each in view.issued.get(name, ()))
+        exposition, view = Exposition(), self._desk.state.view(self._desk.clock())
+        metrics.hub(exposition, self._version, self._desk.backlog.counters)
+        metrics.deployments(exposition, rows.deployments(view))
+        for count, (name, device) in enumerate(view.standings.items()):
+            if not device.is_revoked:
+                expiries = (each.not_after for each in view.issued.get(name, ()))
                 latest = self._desk.history.latest(name)
-                row = rows.node(view, standing)
-                metrics.node(found, row, latest, max(ends, default=0.0))
-                if standing.heard:
-                    metrics.jobs(found, row, standing.heard.report.replicas)
+                row = rows.node(view, device)
+                metrics.node(exposition, row, latest, max(expiries, default=0.0))
+                if device.heard:
+                    metrics.jobs(exposition, row, device.heard.report.replicas)
             if count % AT_ONCE == 0:
                 await asyncio.sleep(0)
-        return found
+        return exposition

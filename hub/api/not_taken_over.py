@@ -1,8 +1,8 @@
-"""Why nobody takes over what a lost device ran, or a drained one runs.
+"""Explains why no neighbour can take over a replica from a down or drained device.
 
-Its neighbours decide that alone (`node.failover.takeover_order`) and say why in their
-events. Here the same filters answer for whoever asks the hub: each neighbour's own
-reason, or none while one of them could take it or has it already.
+Neighbours decide failover without the hub and give their reasons in events. This module
+applies the same filters for API clients. It returns each neighbour's reason, or none if
+a neighbour could take the replica or already has it.
 """
 
 from collections.abc import Iterable, Mapping
@@ -19,73 +19,74 @@ from hub.placement import moves
 
 
 class TakeoverInput(Struct, frozen=True, kw_only=True):
-    """What the answer follows from."""
+    """The deployments, assignments and secrets that decide whether takeover works."""
 
     deployments: Mapping[str, Deployment]
     assignments: Mapping[str, Assignment]
-    """Device id → what was last signed for it."""
+    """Device ID → its last signed assignment."""
     sealed: Mapping[str, frozenset[str]]
     """Device id → names of the secrets sealed to it."""
 
 
 class Left:
-    """Those that are left at a site; a large one may have lost thousands of slots."""
+    """A site's remaining devices. Caches reasons: thousands of slots may be lost."""
 
-    def __init__(self, neighbours: Iterable[Standing], known: TakeoverInput) -> None:
-        """Look at what each of them has."""
-        self._known = known
+    def __init__(self, neighbours: Iterable[Standing], inputs: TakeoverInput) -> None:
+        """Collect each neighbour's slots and load."""
+        self._known = inputs
         self._held: set[Slot] = set()
-        self._kept: set[Slot] = set()
-        """Those of devices that no operator drains."""
+        self._held_undrained: set[Slot] = set()
+        """The slots on devices that are not drained."""
         self._loads: list[tuple[NodeView, Load]] = []
         self._reasons: dict[tuple[str, str], dict[NodeName, str]] = {}
-        for each in neighbours:
-            held = _held(each, known)
-            view = devices.view(each, known.sealed.get(each.device, frozenset()))
+        for device in neighbours:
+            held = _slots_on(device, inputs)
+            view = devices.view(device, inputs.sealed.get(device.device, frozenset()))
             self._held |= held
-            self._kept |= held if each.scheduling != "drained" else set()
-            self._loads.append((view, _load(held, known)))
+            self._held_undrained |= held if device.scheduling != "drained" else set()
+            self._loads.append((view, _load(held, inputs)))
 
     def reasons(
         self, slot: Slot, *, is_drained: bool = False
     ) -> Mapping[NodeName, str]:
-        """Return why each of them cannot take a slot, of a drained device if it is one.
+        """Return why each neighbour cannot take over a slot.
 
-        Empty where one can, where another has it, and for what never moves.
+        The result is empty if a neighbour can take it or has it, or if it never moves.
+        ``is_drained`` means that the slot is on a drained device.
         """
-        held = self._kept if is_drained else self._held
-        asked = moves.workload_of(self._known.deployments, slot)
-        if asked is None or not moves.can_move(asked[1], slot) or slot in held:
+        held = self._held_undrained if is_drained else self._held
+        workload = moves.workload_of(self._known.deployments, slot)
+        if workload is None or not moves.can_move(workload[1], slot) or slot in held:
             return {}
-        key = (asked[0].name, asked[1].name)
+        key = (workload[0].name, workload[1].name)
         if key not in self._reasons:
-            needs = schemas.needed(asked[0])
-            self._reasons[key] = self._refusals(placement.ask(*asked, needs))
+            needs = schemas.needed(workload[0])
+            self._reasons[key] = self._refusals(placement.ask(*workload, needs))
         return self._reasons[key]
 
     def _refusals(self, ask: Ask) -> dict[NodeName, str]:
-        found: dict[NodeName, str] = {}
+        reasons: dict[NodeName, str] = {}
         for view, load in self._loads:
             why = placement.reason(ask, view, load)
             if why is None:
                 return {}
-            found[view.name] = why
-        return found
+            reasons[view.name] = why
+        return reasons
 
 
-def _held(standing: Standing, known: TakeoverInput) -> frozenset[Slot]:
-    """Return what a device runs, or was given to run."""
-    assignment = known.assignments.get(standing.device)
-    report = standing.heard.report if standing.heard else None
-    given = [each.slot for each in assignment.replicas] if assignment else []
-    runs = [each.slot for each in report.replicas] if report else []
-    return frozenset(map(Slot, given + runs))
+def _slots_on(device: Standing, inputs: TakeoverInput) -> frozenset[Slot]:
+    """Return the slots that a device runs or is assigned."""
+    assignment = inputs.assignments.get(device.device)
+    report = device.heard.report if device.heard else None
+    assigned = [each.slot for each in assignment.replicas] if assignment else []
+    running = [each.slot for each in report.replicas] if report else []
+    return frozenset(map(Slot, assigned + running))
 
 
-def _load(held: Iterable[Slot], known: TakeoverInput) -> Load:
+def _load(held: Iterable[Slot], inputs: TakeoverInput) -> Load:
     load = Load()
     for slot in sorted(held):
-        asked = moves.workload_of(known.deployments, slot)
-        if asked is not None:
-            load.add(slot, asked[1])
+        workload = moves.workload_of(inputs.deployments, slot)
+        if workload is not None:
+            load.add(slot, workload[1])
     return load

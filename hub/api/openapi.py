@@ -1,7 +1,7 @@
-"""The API for machines: OpenAPI 3.1, made from the shapes of `edge.api`.
+"""The OpenAPI 3.1 description of the hub's API, built from the types in `edge.api`.
 
-Where a schema belongs, `PATHS` has the type; msgspec writes its schema down.
-`tests/hub/api/test_openapi.py` holds `PATHS` to the routes that exist, both ways.
+`PATHS` has a Python type wherever a schema belongs; msgspec generates the schema.
+`tests/hub/api/test_openapi.py` checks that `PATHS` matches the routes exactly.
 """
 
 from functools import cache
@@ -53,7 +53,7 @@ Bundled = Annotated[Bundle, Meta(description=f"at most {envelope.BUNDLE_MAX} byt
 
 @cache
 def describe(version: str) -> Object:
-    """Return the whole description; ``version`` is the hub's."""
+    """Return the OpenAPI document; ``version`` is the hub's version."""
     paths, named = schemas.fill(PATHS)
     return {
         "openapi": "3.1.0",
@@ -61,9 +61,9 @@ def describe(version: str) -> Object:
             "title": "Tutti hub",
             "version": version,
             "description": (
-                "One endpoint takes signed documents, the others are views. Reading "
-                "fleet data needs the token of a session, which an operator's "
-                "signature under a challenge opens."
+                "One endpoint accepts signed documents; the others are views. Reading "
+                "fleet data needs a session token, which an operator gets by signing "
+                "a challenge."
             ),
             "license": {"name": "Apache-2.0", "identifier": "Apache-2.0"},
         },
@@ -87,7 +87,7 @@ def _query(name: str, schema: object, text: str) -> Object:
 
 
 def _responses(schema: object, *statuses: int) -> Object:
-    good = {"description": "the answer", "content": _content(schema)}
+    good = {"description": "success", "content": _content(schema)}
     bad = {"description": "refused, with a reason", "content": _content(Error)}
     return {"200": good, **{str(status): bad for status in (*statuses, 429, 503)}}
 
@@ -115,21 +115,21 @@ def _unscoped(summary: str, schema: object, *parameters: Object) -> Object:
     return described | {"responses": _responses(schema, 400, 401, 403, 404)}
 
 
-def _called(summary: str, schema: object, *parameters: Object) -> Object:
-    """Describe what a device answers: it may be away, or too old for that."""
+def _remote_call(summary: str, schema: object, *parameters: Object) -> Object:
+    """Describe a remote call route; the device may be offline or too old."""
     described = _private(summary, schema, NAME, *parameters)
     return described | {"responses": _responses(schema, 400, 401, 404, 409)}
 
 
 def _polled(summary: str, schema: object, *parameters: Object) -> Object:
     wait = _query("wait", float, f"seconds to wait for a change, {WAIT_MAX:g} at most")
-    known = {
+    etag = {
         "name": "If-None-Match",
         "in": "header",
         "schema": str,
-        "description": "the ETag of the answer before; 304 if nothing changed",
+        "description": "the ETag of the previous response; 304 if nothing changed",
     }
-    described = _private(summary, schema, *parameters, wait, known)
+    described = _private(summary, schema, *parameters, wait, etag)
     described["responses"]["304"] = {"description": "nothing changed"}
     return described
 
@@ -142,10 +142,10 @@ def _posted(summary: str, body: object, schema: object, *statuses: int) -> Objec
     }
 
 
-def _judged(summary: str, body: object, *statuses: int) -> Object:
-    """Describe what takes documents: a refusal says what became of each of them."""
+def _submission(summary: str, body: object, *statuses: int) -> Object:
+    """Describe a route that accepts documents; an error has a result for each."""
     described = _posted(summary, body, Results, 413)
-    refused = {"description": "one was refused", "content": _content(Results)}
+    refused = {"description": "a document was refused", "content": _content(Results)}
     described["responses"] |= {str(status): refused for status in statuses}
     return described
 
@@ -158,11 +158,11 @@ def _private_post(summary: str, body: object, schema: object, *more: int) -> Obj
 
 
 NAME: Object = {"name": "name", "in": "path", "required": True, "schema": str}
-AFTER = _query("after", str, "go on after this one")
+AFTER = _query("after", str, "pagination cursor: start after this name")
 PATHS: Object = {
     "/v1/hub": {
         "get": _public(
-            "What the hub says of itself",
+            "The hub's identity, addresses and version",
             HubWord,
         )
     },
@@ -177,28 +177,28 @@ PATHS: Object = {
         "get": _public("The newest revocation, for devices the broker refuses", Bundled)
     },
     "/v1/documents": {
-        "post": _judged(
-            "Hand in signed documents; stops at the first refusal",
+        "post": _submission(
+            "Submit signed documents; stops at the first refusal",
             Bundled,
             400,
             403,
             409,
         ),
         "get": _private(
-            "The newest document of each stream; header Tutti-Next leads on",
+            "The newest document of each stream; header Tutti-Next is the next cursor",
             Bundled,
-            _query("prefix", str, "how the stream's name begins"),
+            _query("prefix", str, "only streams whose name has this prefix"),
             AFTER,
             {
                 "name": "Tutti-Deploying",
                 "in": "header",
                 "schema": str,
-                "description": "anything: a deploy follows at once, devices get ready",
+                "description": "any value: a deploy is imminent, so devices prepare",
             },
         ),
     },
     "/v1/challenge": {
-        "get": _public("A nonce to sign, good for a minute, once", Challenge)
+        "get": _public("A nonce to sign, valid once, for a minute", Challenge)
     },
     "/v1/sessions": {
         "post": _posted(
@@ -213,44 +213,42 @@ PATHS: Object = {
         "get": _polled(
             "Devices, by name",
             Nodes,
-            _query("limit", Counter, "how many at most"),
+            _query("limit", Counter, "maximum number of devices"),
             AFTER,
         )
     },
     "/v1/nodes/{name}/telemetry": {
         "get": _polled(
-            "What a device measured",
+            "A device's metrics",
             Telemetry,
             NAME,
-            _query("keys", str, "figures whose day to return, with commas between"),
+            _query("keys", str, "comma-separated metrics whose 24-hour history to add"),
         )
     },
     "/v1/telemetry": {
         "get": _private(
-            "What devices measured last, by name",
+            "The latest metrics of devices, by name",
             Figures,
-            _query("keys", str, "only these figures, with commas between"),
-            _query("limit", Counter, "how many devices at most"),
+            _query("keys", str, "only these metrics, comma-separated"),
+            _query("limit", Counter, "maximum number of devices"),
             AFTER,
         )
     },
     "/v1/costs": {
-        "get": _private(
-            "What each device costs: bytes on the wire, and on flash", Costs
-        )
+        "get": _private("Network traffic and flash writes of each device", Costs)
     },
     "/v1/nodes/{name}/calls": {
         "post": {
-            **_called("Say something to a device that only it can read", Passed),
+            **_remote_call("Send end-to-end encrypted frames to a device", Passed),
             "requestBody": {"required": True, "content": _content(Outbound)},
         }
     },
     "/v1/nodes/{name}/calls/{call}": {
-        "get": _called(
-            "What the device answered",
+        "get": _remote_call(
+            "Receive the device's reply frames",
             Inbound,
             {"name": "call", "in": "path", "required": True, "schema": str},
-            _query("after", Counter, "of this number and those before, none again"),
+            _query("after", Counter, "only frames after this sequence number"),
             _query("wait", float, f"seconds to wait for more, {WAIT_MAX:g} at most"),
         )
     },
@@ -261,33 +259,27 @@ PATHS: Object = {
             _query("deployment", str, "of this deployment only"),
         )
     },
-    "/v1/deployments": {"get": _polled("Deployments, in a line each", Deployments)},
-    "/v1/deployments/{name}": {
-        "get": _polled(
-            "How a deployment stands",
-            Status,
-            NAME,
-        )
-    },
+    "/v1/deployments": {"get": _polled("A summary of each deployment", Deployments)},
+    "/v1/deployments/{name}": {"get": _polled("A deployment's status", Status, NAME)},
     "/v1/deployments/{name}/revisions": {
         "get": _private(
-            "The versions of a deployment that are kept, oldest first",
+            "A deployment's stored revisions, oldest first",
             tuple[Revision, ...],
             NAME,
         )
     },
     "/v1/deployments/{name}/revisions/{version}": {
         "get": _private(
-            "One version of a deployment as it was signed",
+            "The signed document of one revision",
             Signed,
             NAME,
             {"name": "version", "in": "path", "required": True, "schema": Counter},
         )
     },
-    "/v1/rollouts/{name}": {"get": _polled("How a rollout stands", RolloutRow, NAME)},
+    "/v1/rollouts/{name}": {"get": _polled("A rollout's status", RolloutRow, NAME)},
     "/v1/neighbours": {
         "get": _polled(
-            "Who hears whom, as devices say",
+            "Mesh connectivity, as reported by devices",
             Neighbours,
             _query("site", str, "only at this site"),
         )
@@ -300,28 +292,23 @@ PATHS: Object = {
     },
     "/v1/events": {
         "get": _private(
-            "What was decided and refused, oldest first",
+            "Events, oldest first",
             Events,
-            _query("after", Counter, "the first with a larger id; else the newest"),
-            _query("limit", Counter, "how many at most"),
+            _query("after", Counter, "only events after this ID; default: the newest"),
+            _query("limit", Counter, "maximum number of events"),
             _query("site", str, "only of this site"),
-            _query("node", str, "only of this device, and what others say of it"),
+            _query("node", str, "only events from or about this device"),
             _query("deployment", str, "only of this deployment"),
             _query("kind", str, "only of this kind"),
-            _query("since", Counter, "only what happened since, in seconds of 1970"),
+            _query("since", Counter, "only events since this Unix time"),
             _query("wait", float, f"seconds to wait for one, {WAIT_MAX:g} at most"),
         )
     },
-    "/v1/alerts": {"get": _polled("What is wrong now, and what ended lately", Alerts)},
-    "/v1/hubs": {"get": _private("Which hub leads, and which follow", Hubs)},
-    "/v1/counters": {
-        "get": _private(
-            "How often what was refused",
-            Counters,
-        )
-    },
+    "/v1/alerts": {"get": _polled("Active and recently ended alerts", Alerts)},
+    "/v1/hubs": {"get": _private("The leader hub and its followers", Hubs)},
+    "/v1/counters": {"get": _private("Counts of refusals, by reason", Counters)},
     "/v1/broker/checks": {
-        "post": _private("Try the broker; the answer takes seconds", BrokerChecks)
+        "post": _private("Test the broker; takes a few seconds", BrokerChecks)
         | {"responses": _responses(BrokerChecks, 401, 409)}
     },
     "/v1/crl": {
@@ -337,10 +324,10 @@ PATHS: Object = {
         }
     },
     "/v1/links": {
-        "get": _private("Links by which phones and walls see the fleet", Links),
-        "post": _private_post("Make a link", LinkWish, LinkMade, 403, 409, 413),
+        "get": _private("Read-only dashboard links", Links),
+        "post": _private_post("Create a link", LinkWish, LinkMade, 403, 409, 413),
     },
-    "/v1/links/{name}": {"delete": _unscoped("End a link", Links, NAME)},
+    "/v1/links/{name}": {"delete": _unscoped("Revoke a link", Links, NAME)},
     "/v1/certificates": {"get": _private("Read-only MQTT certificates", Certificates)},
     "/v1/certificates/{name}": {
         "delete": _unscoped("Revoke the certificates of a name", Certificates, NAME)
@@ -351,7 +338,7 @@ PATHS: Object = {
     "/v1/packages": {"get": _public("Packages for devices, by file name", Packages)},
     "/v1/packages/{name}": {
         "get": {
-            "summary": "One of them; check its digest",
+            "summary": "Download a package; verify its digest",
             "parameters": [NAME],
             "responses": {
                 "200": {
@@ -360,13 +347,13 @@ PATHS: Object = {
                         "application/vnd.debian.binary-package": {"schema": {}}
                     },
                 },
-                "404": {"description": "there is none", "content": _content(Error)},
+                "404": {"description": "not found", "content": _content(Error)},
             },
         }
     },
     "/metrics": {
         "get": {
-            "summary": "The fleet for Prometheus",
+            "summary": "Fleet metrics for Prometheus",
             "security": [{"integration": []}],
             "responses": {
                 "200": {
@@ -380,6 +367,6 @@ PATHS: Object = {
     },
     "/openapi.json": {"get": _public("This description", dict[str, Any])},
     "/asyncapi.json": {
-        "get": _public("The same for what is said over MQTT", dict[str, Any])
+        "get": _public("The AsyncAPI description of the MQTT topics", dict[str, Any])
     },
 }

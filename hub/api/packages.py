@@ -1,7 +1,7 @@
-"""The packages of devices that a hub hands out to anybody: they hold nothing secret.
+"""The Debian packages for devices that the hub serves without authentication.
 
-A device checks the digest that an operator gave it, so a hub that hands out something
-else is found out.
+They contain nothing secret. A device verifies the digest that an operator gave it, so
+it detects a hub that serves a different file.
 """
 
 import re
@@ -11,19 +11,19 @@ from pathlib import Path
 
 NAME = re.compile(r"tutti-node_[\w.+~-]{1,64}_[a-z0-9]{1,16}\.deb", re.ASCII)
 FOLDER = "packages"
-"""In the hub's state folder, for packages that its owner put there."""
+"""Folder in the hub's state folder for packages added by its administrator."""
 INSTALLED = Path(sys.prefix) / "share" / "packages"
-"""Where the hub's own package brings those of its release."""
+"""Folder with the device packages that ship inside the hub's own package."""
 
 
 def listed(folders: Iterable[Path]) -> tuple[str, ...]:
-    """Return the names of all packages that there are, sorted."""
-    found = {path.name for folder in folders for path in folder.glob("*.deb")}
-    return tuple(sorted(name for name in found if NAME.fullmatch(name)))
+    """Return the sorted file names of all available packages."""
+    names = {path.name for folder in folders for path in folder.glob("*.deb")}
+    return tuple(sorted(name for name in names if NAME.fullmatch(name)))
 
 
 def find(name: str, folders: Iterable[Path]) -> Path | None:
-    """Return the file of a package, None for what is none or not there."""
+    """Return a package's path, or None if the name is invalid or not found."""
     if not NAME.fullmatch(name):
         return None
     paths = (folder / name for folder in folders)

@@ -1,8 +1,8 @@
-"""What the API answers to a question, as bytes with an identity.
+"""Long polling with ETags, and pagination, for the API.
 
-An answer that did not change has the same ETag; whoever asks with ``wait`` is answered
-when it does. Looking again costs a fold of the fleet, so all followers of a large one
-together look at most a tenth of the time, however often devices report.
+An unchanged response has the same ETag; a request with ``wait`` is answered when it
+changes. Rendering a response walks the whole fleet, so all long polls together use at
+most a tenth of the time, however often devices report.
 """
 
 import asyncio
@@ -21,48 +21,50 @@ from hub.intake.wakeups import Changes
 from hub.store.state import FleetView
 
 LOOK_EVERY = 5.0
-"""Seconds after which a poll looks again unasked: silence changes states too."""
+"""Seconds between renders without a change: timeouts also change device states."""
 REST = 10.0
-"""Times as long as a look took, until the next follower may look, or the same anew."""
+"""The pause after a render, as a multiple of the time that the render took."""
 REST_MAX = 1.0
-"""Seconds at a time; the hub ends in two, whoever rests."""
+"""Seconds per sleep, so that the hub can always shut down within two seconds."""
 TURN_WITHIN = 3.0
-"""Seconds that a follower waits at most: ten looks at 10,000 devices."""
+"""Seconds that a poll waits for its turn at most: ten renders of 10,000 devices."""
 PAGES_FOR = 5.0
-"""Seconds for which the pages of a list show the fleet as its first page did."""
+"""Seconds for which later pages of a list reuse the first page's snapshot."""
 TAG_DIGITS = 32
 
 Page = TypeVar("Page", Nodes, Figures)
 
 
 class Reading(Struct, frozen=True, kw_only=True):
-    """An answer and its ETag."""
+    """A response body and its ETag."""
 
     body: bytes
     tag: str
 
 
 def reading(value: object) -> Reading:
-    """Return a value as JSON, with the identity of its bytes."""
+    """Encode a value as JSON and compute its ETag."""
     body = msgspec.json.encode(value)
     digest = hashlib.sha256(body).hexdigest()
     return Reading(body=body, tag=f'"{digest[:TAG_DIGITS]}"')
 
 
 class Pages:
-    """Lists of devices: one look at the fleet serves all pages that follow in time."""
+    """Paginates device lists, reusing one fleet snapshot for consecutive pages."""
 
-    def __init__(self, look: Callable[[], FleetView]) -> None:
-        self._look = look
+    def __init__(self, render: Callable[[], FleetView]) -> None:
+        self._snapshot = render
         self._view: FleetView | None = None
-        self._seen_at = 0.0
+        self._snapshot_at = 0.0
         self._next = ""
 
     def turn(self, after: str, now: float, fill: Callable[[FleetView], Page]) -> Page:
-        """Return the page behind ``after``, which ``fill`` makes of the fleet."""
-        goes_on = after == self._next and 0 <= now - self._seen_at < PAGES_FOR
-        if self._view is None or not goes_on:
-            self._view, self._seen_at = self._look(), now
+        """Return the page after ``after``, which ``fill`` builds from the snapshot."""
+        is_continuation = (
+            after == self._next and 0 <= now - self._snapshot_at < PAGES_FOR
+        )
+        if self._view is None or not is_continuation:
+            self._view, self._snapshot_at = self._snapshot(), now
         page = fill(self._view)
         self._next = page.next
         if not page.next:
@@ -71,36 +73,36 @@ class Pages:
 
 
 class Poll(Struct, kw_only=True):
-    """Waits for answers to change; `close` ends every wait."""
+    """Runs long polls; `close` ends all of them."""
 
     changes: Changes
     is_closing: bool = False
     _pause: float = 0.0
-    """Seconds between two looks of followers, by how long the last one took."""
+    """Seconds between two renders, derived from the duration of the last one."""
     _next_at: float = 0.0
-    """When the next one has its turn, by the loop's clock."""
+    """Event loop time at which the next poll may render."""
 
     async def answer(
-        self, look: Callable[[], object], known: str, wait: float
+        self, render: Callable[[], object], known_etag: str, wait: float
     ) -> Reading:
-        """Return what ``look`` says now, or once it is not ``known`` any more.
+        """Return the rendered value as soon as its ETag differs from the known one.
 
-        Waits ``wait`` seconds at most. Whatever ``look`` raises passes through.
+        Waits at most ``wait`` seconds. Exceptions from rendering propagate.
         """
         loop = asyncio.get_running_loop()
         ends_at = loop.time() + min(wait, WAIT_MAX)
         while True:
-            if known:
-                await self._turn()
+            if known_etag:
+                await self._wait_for_turn()
             latest, began = self.changes.latest(), loop.time()
-            found = reading(look())
+            result = reading(render())
             self._pause = (loop.time() - began) * REST
             self._next_at = max(self._next_at, loop.time() + self._pause)
-            if found.tag != known or not await self.rest(latest, ends_at):
-                return found
+            if result.tag != known_etag or not await self.rest(latest, ends_at):
+                return result
 
-    async def _turn(self) -> None:
-        """Wait until this follower may look: one after another."""
+    async def _wait_for_turn(self) -> None:
+        """Wait until this poll may render; polls take turns."""
         clock = asyncio.get_running_loop().time
         begins_at = min(max(clock(), self._next_at), clock() + TURN_WITHIN)
         self._next_at = begins_at + self._pause
@@ -110,19 +112,19 @@ class Poll(Struct, kw_only=True):
                 return
 
     async def rest(self, latest: asyncio.Event, ends_at: float) -> bool:
-        """Wait for a change; return whether there is time for another look.
+        """Wait for a change; return whether there is time to render again.
 
-        ``ends_at`` is by the loop's clock.
+        ``ends_at`` is in event loop time.
         """
-        left = ends_at - asyncio.get_running_loop().time()
-        if left <= 0 or self.is_closing:
+        remaining = ends_at - asyncio.get_running_loop().time()
+        if remaining <= 0 or self.is_closing:
             return False
         with suppress(TimeoutError):
-            async with asyncio.timeout(min(left, LOOK_EVERY)):
+            async with asyncio.timeout(min(remaining, LOOK_EVERY)):
                 await latest.wait()
         return True
 
     def close(self) -> None:
-        """Answer everyone who waits."""
+        """Make all waiting polls respond now."""
         self.is_closing = True
         self.changes.notify()

@@ -1,7 +1,7 @@
-"""Requests read and answers made, for `hub.api.routes`: capped, named, JSON.
+"""Helpers that parse size-limited requests and build JSON responses.
 
-Every refusal is ``{"error": {"reason", "problem"}}``; a request that is refused raises
-`RequestError`, which `refused` turns into an answer.
+Every error response is ``{"error": {"reason", "problem"}}``. A route raises
+`RequestError`, which `handle_request_error` turns into that response.
 """
 
 import asyncio
@@ -24,85 +24,84 @@ TOO_SLOW, TOO_LARGE = 408, 413
 DEFECT, UNAVAILABLE = 500, 503
 JSON = "application/json"
 DEPLOYING = "tutti-deploying"
-"""A header of who reads because of a deploy that follows at once."""
+"""Header with which a client announces that a deploy follows this read."""
 BODY_WITHIN = 30.0
-"""Seconds for a body to arrive; a bundle at 300 kbit/s."""
+"""Seconds for a body to arrive: enough for a bundle at 300 kbit/s."""
 SMALL = 64 * 1024
-"""Bytes of a body that are never refused for want of memory, so that whoever fills it
-keeps no device from joining."""
+"""Bytes of a body that are exempt from the memory quota, so that a client that exhausts
+the quota cannot stop devices from enrolling."""
 DIGITS_MAX = 16  # of a number in a query; counters stay under 2**53
-WAIT_ASKED_MAX = 1e6  # seconds somebody may ask for; `hub.api.polling` grants fewer
+WAIT_ASKED_MAX = 1e6  # seconds a client may request; `hub.api.polling` grants fewer
 
 
 def as_json(value: object, status: int = OK) -> Response:
-    """Return a value as the body of an answer."""
+    """Return a value as a JSON response."""
     return Response(msgspec.json.encode(value), status, media_type=JSON)
 
 
-def tagged(found: Reading, known: str) -> Response:
-    """Return what was found, or 304 if it is ``known`` to the reader."""
-    headers = {"ETag": found.tag}
-    if found.tag == known:
+def tagged(result: Reading, known_etag: str) -> Response:
+    """Return the body with its ETag, or 304 if the client already has it."""
+    headers = {"ETag": result.tag}
+    if result.tag == known_etag:
         return Response(status_code=NOT_MODIFIED, headers=headers)
-    return Response(found.body, media_type=JSON, headers=headers)
+    return Response(result.body, media_type=JSON, headers=headers)
 
 
 async def refused(request: Request, error: Exception) -> Response:
-    """Answer a request that was refused by us or by the router.
+    """Build the response to a request that a route or the router rejected.
 
-    With the headers of RFC 9110: how to log in (401), and what is allowed (405).
+    Adds the RFC 9110 headers ``WWW-Authenticate`` (401) and ``Allow`` (405).
     """
     if isinstance(error, RequestError):
-        answer = failure(error.status, error.reason, str(error))
+        response = failure(error.status, error.reason, str(error))
         if error.status == UNAUTHORISED:
-            answer.headers["WWW-Authenticate"] = "Bearer"
-        return answer
+            response.headers["WWW-Authenticate"] = "Bearer"
+        return response
     status = error.status_code if isinstance(error, HTTPException) else BAD_REQUEST
     reason = "not-found" if status == NOT_FOUND else "refused"
-    answer = failure(status, reason, str(error))
+    response = failure(status, reason, str(error))
     if status == NOT_ALLOWED:
-        answer.headers["Allow"] = ", ".join(sorted(_verbs(request)))
-    return answer
+        response.headers["Allow"] = ", ".join(sorted(_allowed_methods(request)))
+    return response
 
 
-def _verbs(request: Request) -> set[str]:
-    """Return what may be done with a path; the router names those of one route."""
+def _allowed_methods(request: Request) -> set[str]:
+    """Return a path's methods across all routes; the router knows only one's."""
     routes = (each for each in request.app.routes if isinstance(each, Route))
-    fitting = (each for each in routes if each.matches(request.scope)[0] != Match.NONE)
-    return {verb for each in fitting for verb in each.methods or ()}
+    matching = (each for each in routes if each.matches(request.scope)[0] != Match.NONE)
+    return {verb for each in matching for verb in each.methods or ()}
 
 
 async def not_stored(_request: Request, error: Exception) -> Response:
-    """Answer that nothing was changed because the disk did not take it."""
+    """Respond that nothing changed because the database write failed."""
     return failure(UNAVAILABLE, "not-stored", str(error))
 
 
 async def defect(_request: Request, error: Exception) -> Response:
-    """Answer for a fault of ours; the traceback goes to the log."""
-    problem = f"the hub failed ({type(error).__name__}); its log says how"
+    """Respond to a bug in the hub; the traceback goes to the log."""
+    problem = f"internal error ({type(error).__name__}); see the hub's log"
     return failure(DEFECT, "defect", problem)
 
 
 def failure(status: int, reason: str, problem: str) -> Response:
-    """Return a refusal."""
     return as_json(Error(error=Problem(reason=reason, problem=problem)), status)
 
 
-async def body(request: Request, most: int, hold: Hold) -> bytes:
-    """Return the body; refuse it before more than ``most`` bytes are in memory.
+async def body(request: Request, limit: int, quota: Hold) -> bytes:
+    """Read the request body, refusing it as soon as it exceeds the limit in bytes.
 
-    ``hold`` grows with it, but for its beginning, and refuses what is too much of all.
+    Bytes beyond `QUOTA_FREE_BYTES` count against the shared memory quota.
     """
     content = bytearray()
     try:
         async with asyncio.timeout(BODY_WITHIN):
             async for part in request.stream():
                 content += part
-                if len(content) > most:
-                    problem = f"the body is larger than {most} bytes"
+                if len(content) > limit:
+                    problem = f"the body is larger than {limit} bytes"
                     raise RequestError(TOO_LARGE, "too-large", problem)
-                if len(content) > SMALL and not hold.grow(len(part)):
-                    problem = "too much is being sent at once; try again in a moment"
+                if len(content) > SMALL and not quota.grow(len(part)):
+                    problem = "too many uploads are in progress; try again in a moment"
                     raise RequestError(UNAVAILABLE, "busy", problem)
     except TimeoutError as error:
         problem = f"the body did not arrive within {BODY_WITHIN:g} s"
@@ -111,23 +110,23 @@ async def body(request: Request, most: int, hold: Hold) -> bytes:
 
 
 def text(request: Request, name: str) -> str:
-    """Return a parameter of the query, "" when it is not there."""
+    """Return a query parameter, or "" if it is absent."""
     return request.query_params.get(name, "")
 
 
 def number(request: Request, name: str, default: int) -> int:
-    """Return a number of the query."""
-    found = text(request, name)
-    if not found:
+    """Return a query parameter as a non-negative integer."""
+    value = text(request, name)
+    if not value:
         return default
-    if not (found.isascii() and found.isdigit() and len(found) <= DIGITS_MAX):
-        problem = f"{name} is a number, not {found[:32]!r}"
+    if not (value.isascii() and value.isdigit() and len(value) <= DIGITS_MAX):
+        problem = f"{name} must be a number, not {value[:32]!r}"
         raise RequestError(BAD_REQUEST, "malformed", problem)
-    return int(found)
+    return int(value)
 
 
 def sought(request: Request) -> Sought:
-    """Return which events are asked for."""
+    """Return the event filter given in the query."""
     return Sought(
         site=text(request, "site"),
         node=text(request, "node"),
@@ -138,13 +137,13 @@ def sought(request: Request) -> Sought:
 
 
 def wait(request: Request) -> float:
-    """Return how many seconds a long poll may take."""
-    found = text(request, "wait") or "0"
+    """Return the long poll timeout that the client requested, in seconds."""
+    value = text(request, "wait") or "0"
     try:
-        seconds = float(found)
+        seconds = float(value)
     except ValueError:
         seconds = -1.0
     if not 0.0 <= seconds <= WAIT_ASKED_MAX:
-        problem = f"wait is in seconds, not {found[:32]!r}"
+        problem = f"wait must be in seconds, not {value[:32]!r}"
         raise RequestError(BAD_REQUEST, "malformed", problem)
     return seconds

@@ -1,8 +1,8 @@
-"""What the API says of rollouts and of a deployment's versions, as `edge.api` has it.
+"""Builds API responses for rollouts and deployment revisions.
 
-- A rollout stands as it was last decided; its units are as they are reported now.
-- A deployment without limits, or without a version to go back to, goes everywhere at
-  once: it is said how far it is all the same.
+- A rollout's phase is the last decided one; its units show the current reports.
+- A deployment without rollout limits, or without a rollback revision, updates
+  everywhere at once. Its progress is still reported.
 """
 
 from collections.abc import Iterable, Mapping
@@ -23,28 +23,28 @@ from hub.rollouts.units import Terms
 from hub.store.state import FleetView, State
 
 AT_ONCE = Rollout(strategy="all-at-once", waves=(Wave(share=10_000),))
-"""What a deployment without limits amounts to."""
+"""The rollout that is equivalent to a deployment without limits."""
 
 
 class View(Struct, frozen=True, kw_only=True):
-    """Everything a rollout's row is made from, at one moment."""
+    """The fleet and rollout state from which rollout rows are built."""
 
     fleet: FleetView
     known: SoFar
     courses: Mapping[str, Course] = field(default_factory=dict)
     controls: Mapping[str, Control] = field(default_factory=dict)
     stranded: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
-    """By deployment, the devices that only the operator's word brings along."""
+    """Deployment → devices that update only after an operator's signed order."""
 
 
 def view(state: State, now: float) -> View:
-    """Return everything rows are made from, as of ``now``."""
-    shown, ledger = state.view(now), state.ledger
+    """Return the snapshot as of ``now``."""
+    snapshot, ledger = state.view(now), state.ledger
     return View(
-        fleet=shown,
+        fleet=snapshot,
         known=SoFar(
             fleet=ledger.fleet,
-            standings=shown.standings,
+            standings=snapshot.standings,
             last=state.assignments,
             holdings=state.holdings,
         ),
@@ -54,16 +54,16 @@ def view(state: State, now: float) -> View:
     )
 
 
-def rollout(shown: View, name: str) -> RolloutRow | None:
-    """Return how a deployment's rollout stands, None if there is none of that name."""
-    newest = shown.fleet.ledger.deployments.get(name)
+def rollout(snapshot: View, name: str) -> RolloutRow | None:
+    """Return a deployment's rollout status, or None if it does not exist."""
+    newest = snapshot.fleet.ledger.deployments.get(name)
     if newest is None:
         return None
-    course = shown.courses.get(name)
-    if course is not None and course.fleet.version != newest.version:
-        course = None
-    found = _units(shown, newest, course)
-    stage = course.stage if course else _at_once(newest, found)
+    progress = snapshot.courses.get(name)
+    if progress is not None and progress.fleet.version != newest.version:
+        progress = None
+    members = _units(snapshot, newest, progress)
+    stage = progress.stage if progress else _all_at_once_stage(newest, members)
     limits = newest.rollout or AT_ONCE
     return RolloutRow(
         name=name,
@@ -78,63 +78,67 @@ def rollout(shown: View, name: str) -> RolloutRow | None:
         deadline=stage.deadline,
         unavailable=stage.unavailable,
         allowed=stage.allowed,
-        control=_control(shown.controls.get(name)),
-        stranded=shown.stranded.get(name, ()) if course else (),
-        units=tuple(_unit(each, stage) for each in found),
+        control=_control(snapshot.controls.get(name)),
+        stranded=snapshot.stranded.get(name, ()) if progress else (),
+        units=tuple(_unit(each, stage) for each in members),
     )
 
 
 def revisions(lineage: Lineage, name: str) -> tuple[Revision, ...]:
-    """Return the versions of a deployment that are kept, oldest first."""
-    found = [each.document for each in lineage.revisions(name)]
-    newest = max((each.version for each in found), default=0)
+    """Return a deployment's stored revisions, oldest first."""
+    members = [document.document for document in lineage.revisions(name)]
+    newest = max((document.version for document in members), default=0)
     return tuple(
         Revision(
-            version=each.version,
-            issued_at=each.issued_at,
-            deleted=not isinstance(each, Deployment),
-            is_newest=each.version == newest,
-            workloads=len(each.workloads) if isinstance(each, Deployment) else 0,
+            version=document.version,
+            issued_at=document.issued_at,
+            deleted=not isinstance(document, Deployment),
+            is_newest=document.version == newest,
+            workloads=len(document.workloads)
+            if isinstance(document, Deployment)
+            else 0,
         )
-        for each in found
+        for document in members
     )
 
 
-def _units(shown: View, newest: Deployment, course: Course | None) -> tuple[Unit, ...]:
-    """Return a deployment's units as they are reported now."""
+def _units(
+    snapshot: View, newest: Deployment, progress: Course | None
+) -> tuple[Unit, ...]:
+    """Return a deployment's rollout units as currently reported."""
     terms = Terms(newest=newest, rollout=newest.rollout or AT_ONCE)
-    if course is not None:
-        terms = course.terms
-        places = {Slot(u.slot): NodeName(u.node) for u in course.fleet.units}
+    if progress is not None:
+        terms = progress.terms
+        places = {Slot(u.slot): NodeName(u.node) for u in progress.fleet.units}
     else:
-        places = _assigned(shown, newest.name)
-    return units.fold(terms, units.scene(shown.known), places).fleet.units
+        places = _assigned(snapshot, newest.name)
+    return units.fold(terms, units.scene(snapshot.known), places).fleet.units
 
 
-def _assigned(shown: View, name: str) -> dict[Slot, NodeName]:
+def _assigned(snapshot: View, name: str) -> dict[Slot, NodeName]:
     return {
         Slot(place.slot): standing.name
-        for standing in shown.fleet.standings.values()
-        for place in _places(shown, standing.device)
+        for standing in snapshot.fleet.standings.values()
+        for place in _places(snapshot, standing.device)
         if place.deployment == name and not standing.is_revoked
     }
 
 
-def _places(shown: View, device: str) -> tuple[ReplicaPlace, ...]:
-    assignment = shown.fleet.assignments.get(device)
+def _places(snapshot: View, device: str) -> tuple[ReplicaPlace, ...]:
+    assignment = snapshot.fleet.assignments.get(device)
     return assignment.replicas if assignment else ()
 
 
-def _at_once(newest: Deployment, found: Iterable[Unit]) -> Stage:
-    """Return how far a deployment is that goes everywhere at once.
+def _all_at_once_stage(newest: Deployment, members: Iterable[Unit]) -> Stage:
+    """Return the progress of a deployment that updates everywhere at once.
 
-    With a way back, or nobody to run it, it is about to be decided.
+    With a rollback revision, or with no unit online, it counts as still rolling.
     """
-    here = [unit for unit in found if unit.online]
-    bad = next((unit for unit in here if unit.bad), None)
+    online = [unit for unit in members if unit.online]
+    bad = next((unit for unit in online if unit.bad), None)
     phase: Phase = "rolling"
-    if here and not newest.fallback:
-        is_done = all(unit.proved for unit in here)
+    if online and not newest.fallback:
+        is_done = all(unit.proved for unit in online)
         phase = "failed" if bad else "done" if is_done else "rolling"
     memory = Memory(
         since=newest.issued_at,
@@ -142,14 +146,16 @@ def _at_once(newest: Deployment, found: Iterable[Unit]) -> Stage:
         phase=phase,
         reason=f"{bad.slot} failed on {bad.node}: {bad.reason}" if bad else "",
     )
-    unavailable = sum(not unit.healthy for unit in here)
-    return Stage(memory=memory, versions={}, unavailable=unavailable, allowed=len(here))
+    unavailable = sum(not unit.healthy for unit in online)
+    return Stage(
+        memory=memory, versions={}, unavailable=unavailable, allowed=len(online)
+    )
 
 
-def _control(word: Control | None) -> ControlRow | None:
-    if word is None:
+def _control(order: Control | None) -> ControlRow | None:
+    if order is None:
         return None
-    return ControlRow(version=word.version, action=word.action, target=word.target)
+    return ControlRow(version=order.version, action=order.action, target=order.target)
 
 
 def _unit(unit: Unit, stage: Stage) -> UnitRow:

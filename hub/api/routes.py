@@ -1,14 +1,15 @@
-"""The hub over HTTPS: one endpoint that takes signed documents, and views to read.
+"""The hub's API routes: one endpoint accepts signed documents, the rest are views.
 
-docs/protocol.md lists the calls, `hub.api.openapi` describes them for machines. Nothing
-is decided here: `hub.intake.writer` judges what is posted, `hub.api.rows` says what is
-shown. Rules:
+docs/protocol.md lists the routes and `hub.api.openapi` describes them as OpenAPI. This
+module decides nothing: `hub.intake.writer` verifies posted documents and `hub.api.rows`
+builds the responses.
 
-- Every body is size-capped before it is read, every error has a named reason.
-- Writing needs no login: a document says who signed it. Refusals cost the sender's
-  address a token, so a flood of forgeries ends in 429; what is accepted is free.
-- Reading fleet data needs an operator's session (`hub.api.sessions`); asking without
-  one costs a token as well.
+- Every body is size-limited before it is read, and every error has a reason code.
+- Writing needs no login, because documents are signed. Each rejected request uses a
+  token of the client's rate limit, so a flood of forgeries ends in 429. Accepted
+  requests are free.
+- Reading fleet data needs an operator session (`hub.api.sessions`). A request without
+  one also uses a rate limit token.
 """
 
 import asyncio
@@ -58,12 +59,16 @@ from hub.keys import enrolment
 from hub.store.state import FleetView
 
 FLOOD = Rate(burst=200.0, per_second=20.0)
-"""Refused, repeated and unauthenticated requests of one address. A site of 100 devices
-behind one router may enrol at once, and again after a power cut."""
+"""Limit on rejected, repeated and unauthenticated requests per address.
+
+It lets 100 devices behind one router enrol at once, and again after a power cut.
+"""
 BODIES_MAX, BODIES_EACH_MAX = 64 * envelope.BUNDLE_MAX, 16 * envelope.BUNDLE_MAX
-"""Bytes of bodies in memory, of everybody and of one address: a body may take its time,
-and `edgectl` sends one after the other."""
-SESSION_MAX = 16 * 1024  # bytes of an answered challenge
+"""Bytes of request bodies in memory, in total and per address.
+
+A body may arrive slowly, and `edgectl` sends one at a time.
+"""
+SESSION_MAX = 16 * 1024  # bytes of a signed challenge
 NODES_MAX = 1000
 EVENTS_MAX = 1000
 VERSION_DIGITS = 16
@@ -74,27 +79,27 @@ Endpoint = Callable[[Request], Awaitable[Response]]
 
 
 class Word(Struct, frozen=True, kw_only=True):
-    """What the hub says of itself to anybody."""
+    """The hub's public addresses and version, as configured for the API."""
 
     url: str
     broker: str
     version: str
     dashboard: str = ""
-    """Where phones and walls see its pages, "" where they do not."""
+    """URL of the shared dashboard, or "" if it is disabled."""
     packages: tuple[Path, ...] = ()
-    """Folders with the packages of devices that it hands out."""
+    """Folders with the device packages that the hub serves."""
 
 
 class Api:
-    """The application; `Poll.close` ends its long polls."""
+    """The API's ASGI application. Close ``poll`` to end its long polls."""
 
-    def __init__(self, desk: Desk, word: Word, flood: Rate = FLOOD) -> None:
-        """``flood`` is how much one address may send that is not accepted."""
+    def __init__(self, desk: Desk, info: Word, flood: Rate = FLOOD) -> None:
+        """The rate limit applies per address, to requests that are not accepted."""
         self.poll = Poll(changes=desk.changes)
         self._desk = desk
-        self._word = word
+        self._info = info
         self._pages = Pages(self._view)
-        self._flood = Buckets(rate=flood)
+        self._rate_limits = Buckets(rate=flood)
         self._bodies = Shares(all_max=BODIES_MAX, each_max=BODIES_EACH_MAX)
         self._sessions = Sessions(
             secret=os.urandom(TOKEN_BYTES), hub=desk.identity.key.public
@@ -112,7 +117,7 @@ class Api:
         )
 
     def _routes(self) -> list[Route]:
-        scraped = Metrics(self._desk, self._word.version, self._admit)
+        metrics = Metrics(self._desk, self._info.version, self._admit)
         broker = BrokerRoutes(self._desk, self._admit)
         certificates = CertificateRoutes(self._desk)
         guarded = self.guarded
@@ -147,32 +152,32 @@ class Api:
             Route("/v1/events", guarded(self.events)),
             Route("/v1/alerts", guarded(self.alerts)),
             Route("/v1/counters", guarded(self.counters)),
-            *LinkRoutes(self._desk, self._word.dashboard).routes(guarded),
+            *LinkRoutes(self._desk, self._info.dashboard).routes(guarded),
             Route("/v1/certificates", guarded(certificates.list)),
             Route(
                 "/v1/certificates/{name}",
                 guarded(certificates.revoke),
                 methods=["DELETE"],
             ),
-            Route("/v1/integrations/revoked", guarded(scraped.revoked)),
+            Route("/v1/integrations/revoked", guarded(metrics.revoked)),
             Route("/v1/packages", self.packages),
             Route("/v1/packages/{name}", self.package),
-            Route("/metrics", scraped.answer),
+            Route("/metrics", metrics.answer),
             Route("/openapi.json", self.describe),
             Route("/asyncapi.json", self.describe_mqtt),
         ]
 
     async def hub(self, _request: Request) -> Response:
-        """Say who this is, to anybody."""
+        """Return the hub's identity, addresses and version (public)."""
         state = self._desk.state
         return requests.as_json(
             HubWord(
                 fleet=state.ledger.fleet,
                 key=state.hub,
                 ca=self._desk.identity.ca_pem.decode(),
-                url=self._word.url,
-                broker=self._word.broker,
-                version=self._word.version,
+                url=self._info.url,
+                broker=self._info.broker,
+                version=self._info.version,
                 adopted=state.is_adopted,
                 asks_for=state.recovery.said,
                 schema=schemas.newest(),
@@ -182,32 +187,32 @@ class Api:
         )
 
     async def hubs(self, _request: Request) -> Response:
-        """Return who leads and who follows."""
+        """Return the leader hub and its followers."""
         return requests.as_json(Hubs(hubs=self._desk.hubs))
 
     async def trust(self, request: Request) -> Response:
-        """Return trust documents, newer ones only if asked so."""
+        """Return the trust documents, optionally only those after ``since``."""
         since = requests.number(request, "since", 0)
-        kept = self._desk.state.shelf.trust_since(since)
-        body = envelope.bundle(each.envelope for each in kept)
+        stored = self._desk.state.shelf.trust_since(since)
+        body = envelope.bundle(each.envelope for each in stored)
         return Response(body, media_type=JSON)
 
     async def revocation(self, _request: Request) -> Response:
-        """Return who is trusted no more: they cannot hear it at the broker."""
-        kept = self._desk.state.shelf.get("revocation")
-        body = envelope.bundle([kept.envelope] if kept else [])
+        """Return the revocation list; revoked devices cannot get it from the broker."""
+        stored = self._desk.state.shelf.get("revocation")
+        body = envelope.bundle([stored.envelope] if stored else [])
         return Response(body, media_type=JSON)
 
     async def post(self, request: Request) -> Response:
-        """Take in documents."""
+        """Verify and store the posted documents."""
         address = self._admit(request)
-        said = ("tutti-adoption", "tutti-hub-keys", "tutti-certificate")
-        code, keys, certificate = (request.headers.get(each, "") for each in said)
+        headers = ("tutti-adoption", "tutti-hub-keys", "tutti-certificate")
+        code, keys, certificate = (request.headers.get(each, "") for each in headers)
         with self._bodies.hold(address) as hold:
             body = await requests.body(request, envelope.BUNDLE_MAX, hold)
             answer = await self._desk.post(body, code, keys, certificate)
         if all(each.result == "accepted" for each in answer.results):
-            self._flood.give_back(address)
+            self._rate_limits.give_back(address)
         return requests.as_json(Results(results=answer.results), answer.status)
 
     async def documents(self, request: Request) -> Response:
@@ -215,21 +220,21 @@ class Api:
         if requests.DEPLOYING in request.headers:
             self._desk.agenda.is_deploying.set()
         prefix, after = (requests.text(request, name) for name in ("prefix", "after"))
-        await self._desk.roll_back()  # or edgectl would keep a revision that is lost
-        found, following = self._desk.state.shelf.page(prefix, after)
-        body = envelope.bundle(each.envelope for each in found)
+        await self._desk.roll_back()  # or edgectl would cache a lost revision
+        result, following = self._desk.state.shelf.page(prefix, after)
+        body = envelope.bundle(each.envelope for each in result)
         headers = {"Tutti-Next": following} if following else {}
         return Response(body, media_type=JSON, headers=headers)
 
     async def challenge(self, request: Request) -> Response:
-        """Return something to sign, so that reading needs an operator's key."""
+        """Return a nonce that an operator signs to open a session."""
         self._admit(request)
         now = self._desk.clock()
         nonce = self._sessions.challenge(os.urandom(RANDOM_BYTES), now)
         return requests.as_json(Challenge(nonce=nonce, hub=self._desk.state.hub))
 
     async def session(self, request: Request) -> Response:
-        """Return a token to whoever signed the challenge."""
+        """Exchange a signed challenge for a session token."""
         address = self._admit(request)
         with self._bodies.hold(address) as hold:
             body = await requests.body(request, SESSION_MAX, hold)
@@ -240,154 +245,156 @@ class Api:
             self._desk.backlog.refuse(refused, now)
             status = STATUSES.get(refused.reason, FORBIDDEN)
             raise RequestError(status, refused.reason, refused.problem)
-        self._flood.give_back(address)
+        self._rate_limits.give_back(address)
         return requests.as_json(Token(token=token, expires_in=TOKEN_FOR))
 
     async def nodes(self, request: Request) -> Response:
         """Return devices, by name."""
         after, limit = _page(request)
-        return await self._polled(request, lambda: self._nodes(after, limit))
+        return await self._long_poll(request, lambda: self._nodes(after, limit))
 
     async def telemetry(self, request: Request) -> Response:
-        """Return what a device measured."""
+        """Return a device's metrics."""
         name, keys = request.path_params["name"], requests.text(request, "keys")
         if name not in self._desk.state.ledger.names:
             problem = f"there is no device {name[:63]!r}"
             raise RequestError(NOT_FOUND, "not-found", problem)
         history = self._desk.history
-        return await self._polled(
+        return await self._long_poll(
             request, lambda: telemetry_rows.telemetry(history, name, keys)
         )
 
     async def figures(self, request: Request) -> Response:
-        """Return what devices measured last, by name."""
+        """Return the latest metrics of devices, by name."""
         (after, limit), keys = _page(request), requests.text(request, "keys")
         history = self._desk.history
-        found = self._pages.turn(
+        result = self._pages.turn(
             after,
             self._desk.clock(),
             lambda view: telemetry_rows.figures(view, history, keys, after, limit),
         )
-        return requests.as_json(found)
+        return requests.as_json(result)
 
     async def costs(self, _request: Request) -> Response:
-        """Return what each device costs."""
-        found = telemetry_rows.costs(
+        """Return each device's network traffic and flash writes."""
+        result = telemetry_rows.costs(
             self._view(), self._desk.history, self._desk.traffic
         )
-        return requests.as_json(found)
+        return requests.as_json(result)
 
     async def replicas(self, request: Request) -> Response:
         """Return replicas, of one deployment or of all."""
         name = requests.text(request, "deployment")
-        return await self._polled(
+        return await self._long_poll(
             request, lambda: Replicas(replicas=rows.replicas(self._view(), name))
         )
 
     async def deployments(self, request: Request) -> Response:
-        """Return deployments, in a line each."""
-        return await self._polled(
+        """Return a summary of each deployment."""
+        return await self._long_poll(
             request, lambda: Deployments(deployments=rows.deployments(self._view()))
         )
 
     async def deployment(self, request: Request) -> Response:
-        """Return how one deployment stands."""
+        """Return a deployment's status."""
         name = request.path_params["name"]
-        return await self._polled(request, lambda: self._deployment(name))
+        return await self._long_poll(request, lambda: self._deployment(name))
 
     async def revisions(self, request: Request) -> Response:
-        """Return the versions of a deployment that are kept, oldest first."""
+        """Return a deployment's stored revisions, oldest first."""
         name = request.path_params["name"]
         lineage = self._desk.state.shelf.lineage
-        found = rollout_rows.revisions(lineage, name) if is_name(name) else ()
-        if not found:
+        result = rollout_rows.revisions(lineage, name) if is_name(name) else ()
+        if not result:
             raise _no_deployment(name)
-        return requests.as_json(found)
+        return requests.as_json(result)
 
     async def revision(self, request: Request) -> Response:
-        """Return one version of a deployment as it was signed."""
+        """Return the signed document of one revision of a deployment."""
         name, version = request.path_params["name"], request.path_params["version"]
         is_number = version.isascii() and version.isdigit()
         number = int(version) if is_number and len(version) <= VERSION_DIGITS else 0
-        found = self._desk.state.shelf.lineage.revision(name, number)
-        if found is None:
-            problem = f"version {version[:VERSION_DIGITS]} of {name[:63]!r} is not kept"
+        result = self._desk.state.shelf.lineage.revision(name, number)
+        if result is None:
+            problem = f"{name[:63]!r} has no stored revision {version[:VERSION_DIGITS]}"
             raise RequestError(NOT_FOUND, "not-found", problem)
-        return Response(found.envelope, media_type=JSON)
+        return Response(result.envelope, media_type=JSON)
 
     async def rollout(self, request: Request) -> Response:
-        """Return how the rollout of a deployment stands."""
+        """Return the status of a deployment's rollout."""
         name = request.path_params["name"]
-        return await self._polled(request, lambda: self._rollout(name))
+        return await self._long_poll(request, lambda: self._rollout(name))
 
     async def neighbours(self, request: Request) -> Response:
-        """Return who hears whom at a site, or everywhere."""
+        """Return the mesh connectivity of one site or of all."""
         site = requests.text(request, "site")
-        return await self._polled(
+        return await self._long_poll(
             request,
             lambda: Neighbours(neighbours=rows.neighbours(self._view(), site)),
         )
 
     async def vouchers(self, request: Request) -> Response:
         """Return join tokens and how often they were used."""
-        return await self._polled(
+        return await self._long_poll(
             request,
             lambda: Vouchers(vouchers=enrolment.vouchers(self._desk.state.ledger)),
         )
 
     async def events(self, request: Request) -> Response:
-        """Return what was decided and refused, oldest first.
+        """Return events, oldest first.
 
-        Without ``after`` these are the newest, with it the first ones behind it.
+        Without ``after`` these are the newest events; with it, the next ones after that
+        ID.
         """
         is_following = bool(requests.text(request, "after"))
         after = requests.number(request, "after", 0) if is_following else None
         limit = min(requests.number(request, "limit", EVENTS_MAX), EVENTS_MAX)
-        sought = requests.sought(request)
+        query = requests.sought(request)
         wait = min(requests.wait(request), WAIT_MAX)
         ends_at = asyncio.get_running_loop().time() + wait
         while True:
             latest = self._desk.changes.latest()
-            found = await self._desk.archive.events(after, max(limit, 1), sought)
-            if found or not await self.poll.rest(latest, ends_at):
-                return requests.as_json(Events(events=found))
+            result = await self._desk.archive.events(after, max(limit, 1), query)
+            if result or not await self.poll.rest(latest, ends_at):
+                return requests.as_json(Events(events=result))
 
     async def alerts(self, request: Request) -> Response:
-        """Return what is wrong now, and what ended lately."""
-        return await self._polled(request, lambda: self._desk.alerts)
+        """Return the active and the recently ended alerts."""
+        return await self._long_poll(request, lambda: self._desk.alerts)
 
     async def counters(self, _request: Request) -> Response:
-        """Return how often what was refused, for `edgectl doctor`."""
+        """Return the counts of rejections by reason, for `edgectl doctor`."""
         counters = sorted(self._desk.backlog.counters.items())
         return requests.as_json(Counters(counters=dict(counters)))
 
     async def packages(self, _request: Request) -> Response:
-        """Return which packages of devices there are, to anybody."""
-        found = packages.listed(self._word.packages)
-        return requests.as_json(Packages(packages=found))
+        """List the device packages (public)."""
+        result = packages.listed(self._info.packages)
+        return requests.as_json(Packages(packages=result))
 
     async def package(self, request: Request) -> Response:
-        """Return one of them; a device has no key yet that it could ask with."""
+        """Serve a device package (public, because a new device has no key yet)."""
         self._admit(request)
-        found = packages.find(request.path_params["name"], self._word.packages)
-        if found is None:
+        result = packages.find(request.path_params["name"], self._info.packages)
+        if result is None:
             problem = "there is no such package here; see /v1/packages"
             raise RequestError(NOT_FOUND, "not-found", problem)
-        return FileResponse(found, media_type="application/vnd.debian.binary-package")
+        return FileResponse(result, media_type="application/vnd.debian.binary-package")
 
     async def describe(self, _request: Request) -> Response:
-        """Return what this API is, for machines."""
-        return requests.as_json(openapi.describe(self._word.version))
+        """Return the OpenAPI description of this API."""
+        return requests.as_json(openapi.describe(self._info.version))
 
     async def describe_mqtt(self, _request: Request) -> Response:
-        """Return what is said over MQTT, for machines."""
+        """Return the AsyncAPI description of the MQTT topics."""
         return requests.as_json(asyncapi.describe())
 
     def guarded(self, endpoint: Endpoint) -> Endpoint:
-        """Return an endpoint that answers operators only, by their session.
+        """Wrap an endpoint so that it requires an operator session.
 
-        It finds the operator's key in ``request.state.operator``; one that goes on for
-        long asks ``request.state.is_welcome`` now and then.
+        The endpoint finds the operator's key in ``request.state.operator``. A
+        long-running one calls ``request.state.is_welcome`` periodically to check that
+        the operator is still trusted.
         """
 
         async def guarded(request: Request) -> Response:
@@ -396,7 +403,7 @@ class Api:
             reader = self._sessions.reader(token.strip(), state.ledger, now)
             if scheme.lower() != "bearer" or reader is None:
                 self._admit(request)
-                problem = "the session ended or there was none; answer a challenge"
+                problem = "no valid session; sign a challenge to open one"
                 raise RequestError(UNAUTHORISED, "no-session", problem)
             request.state.operator = reader.key
             request.state.is_welcome = lambda: is_operator(
@@ -407,11 +414,11 @@ class Api:
         return guarded
 
     def _admit(self, request: Request) -> str:
-        """Return for whom the sender counts, unless that sent too much lately."""
+        """Return the client's rate limit key; raise if it is over the limit."""
         address = rates.sender(request.client.host if request.client else "")
-        if not self._flood.take(address, asyncio.get_running_loop().time()):
+        if not self._rate_limits.take(address, asyncio.get_running_loop().time()):
             self._desk.backlog.counters["request: too-many"] += 1
-            problem = "too many requests were refused lately; wait a moment"
+            problem = "too many requests were refused recently; wait a moment"
             raise RequestError(TOO_MANY, "too-many", problem)
         return address
 
@@ -423,26 +430,28 @@ class Api:
         return self._pages.turn(after, now, lambda view: rows.nodes(view, after, limit))
 
     def _deployment(self, name: str) -> Status:
-        found = rows.deployment(self._view(), name) if is_name(name) else None
-        if found is None:
+        result = rows.deployment(self._view(), name) if is_name(name) else None
+        if result is None:
             raise _no_deployment(name)
-        return found
+        return result
 
     def _rollout(self, name: str) -> RolloutRow:
-        shown = rollout_rows.view(self._desk.state, self._desk.clock())
-        found = rollout_rows.rollout(shown, name) if is_name(name) else None
-        if found is None:
+        snapshot = rollout_rows.view(self._desk.state, self._desk.clock())
+        result = rollout_rows.rollout(snapshot, name) if is_name(name) else None
+        if result is None:
             raise _no_deployment(name)
-        return found
+        return result
 
-    async def _polled(self, request: Request, look: Callable[[], object]) -> Response:
-        known = request.headers.get("if-none-match", "")
-        wait = requests.wait(request) if known else 0.0
-        return requests.tagged(await self.poll.answer(look, known, wait), known)
+    async def _long_poll(
+        self, request: Request, render: Callable[[], object]
+    ) -> Response:
+        etag = request.headers.get("if-none-match", "")
+        wait = requests.wait(request) if etag else 0.0
+        return requests.tagged(await self.poll.answer(render, etag, wait), etag)
 
 
 def _page(request: Request) -> tuple[str, int]:
-    """Return behind which device a page begins, and how many it has at most."""
+    """Return the pagination cursor and the page size."""
     limit = min(requests.number(request, "limit", NODES_MAX), NODES_MAX)
     return requests.text(request, "after"), max(limit, 1)
 

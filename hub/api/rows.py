@@ -1,10 +1,11 @@
-"""What the API says of nodes, replicas and deployments, in the shapes of `edge.api`.
+"""Builds API responses for devices, replicas and deployments (`edge.api` types).
 
-- A replica is listed where it is assigned or reported; one that is wanted and not
-  reported yet is "waiting", one that found no place has no node and says why.
-- What a silent device said last is not what is: its replicas are "unknown", not
-  healthy. So are those of a device that is dead, though its connection may still stand.
-  Where no neighbour can take one over, it says why. A revoked device's are not listed.
+- A replica is listed where it is assigned or reported. One that is assigned but not yet
+  reported is "waiting". An unschedulable one has no node and gives the reason.
+- An offline device's last report may be out of date, so its replicas are "unknown" and
+  not healthy. The same applies to a dead device, even if its connection is still open.
+  If no neighbour can take a replica over, the row says why. Replicas of revoked devices
+  are not listed.
 """
 
 from collections import Counter
@@ -50,16 +51,16 @@ from hub.fleet.neighbours import Contact
 from hub.store.state import FleetView
 
 GONE = frozenset({"dead", "leaving"})
-"""How a device is connected whose neighbours take over what it had."""
+"""Connection states in which neighbours take over a device's replicas."""
 UNKNOWN = {True: Contact(word="heard"), False: Contact(word="offline")}
-"""How a device is connected of whom nobody says anything, by whether it reports."""
+"""Whether a device reports → its connection state if no neighbour mentions it."""
 FIRST_FACTS = frozenset(Facts.__struct_fields__) - {
     each.field for each in schemas.SINCE if each.shape is Facts
 }
 
 
 def nodes(view: FleetView, after: str, limit: int) -> Nodes:
-    """Return so many of the devices behind a name."""
+    """Return up to ``limit`` devices whose names sort after ``after``."""
     names = [name for name in view.standings if name > after]
     return Nodes(
         nodes=tuple(node(view, view.standings[name]) for name in names[:limit]),
@@ -67,90 +68,93 @@ def nodes(view: FleetView, after: str, limit: int) -> Nodes:
     )
 
 
-def node(view: FleetView, standing: Standing) -> NodeRow:
-    """Return what there is to know of a device."""
-    report = standing.heard.report if standing.heard else None
-    facts = standing.heard.facts if standing.heard else None
-    member = view.ledger.members[standing.device]
-    document = view.ledger.nodes.get(standing.device)
-    link = contact(view, standing)
-    issued = (each.issued_at for each in view.issued.get(standing.name, ()))
+def node(view: FleetView, device: Standing) -> NodeRow:
+    """Return the API row of a device."""
+    report = device.heard.report if device.heard else None
+    facts = device.heard.facts if device.heard else None
+    member = view.ledger.members[device.device]
+    document = view.ledger.nodes.get(device.device)
+    link = contact(view, device)
+    issued = (each.issued_at for each in view.issued.get(device.name, ()))
     return NodeRow(
-        name=standing.name,
-        id=standing.device,
-        site=standing.site,
-        labels=dict(sorted(standing.labels.items())),
-        state=state(standing, link),
+        name=device.name,
+        id=device.device,
+        site=device.site,
+        labels=dict(sorted(device.labels.items())),
+        state=state(device, link),
         address=report.address if report else "",
         revisions=_revisions(report.replicas if report else ()),
-        last_seen=standing.last_seen,
+        last_seen=device.last_seen,
         facts=_facts(facts) if facts else None,
         device_marks=facts.device_marks if facts else "",
         unlimited=facts.unlimited if facts else (),
         trouble=facts.trouble if facts else "",
         firewall=facts.firewall if facts else "",
-        scheduling=standing.scheduling,
-        approved=standing.is_approved,
-        reporting=standing.is_reporting,
-        sealed=tuple(sorted(view.sealed.get(standing.device, ()))),
+        scheduling=device.scheduling,
+        approved=device.is_approved,
+        reporting=device.is_reporting,
+        sealed=tuple(sorted(view.sealed.get(device.device, ()))),
         voucher=member.member.voucher,
         member=member.digest,
         node_version=document.version if document else 0,
         held={each.stream: each.version for each in report.held} if report else {},
-        alarm=view.alarms.get(standing.device, ""),
-        reason=link.reason or view.alarms.get(standing.device, "") or standing.trouble,
+        alarm=view.alarms.get(device.device, ""),
+        reason=link.reason or view.alarms.get(device.device, "") or device.trouble,
         joined_at=min(issued, default=0.0),
-        schema=standing.schema,
-        version=standing.release,
-        volumes=_volumes(standing),
-        former_slots=tuple(view.former_slots.get(standing.name, ())),
+        schema=device.schema,
+        version=device.release,
+        volumes=_volumes(device),
+        former_slots=tuple(view.former_slots.get(device.name, ())),
         features=schemas.features(report.schemas) if report else (),
     )
 
 
-def _volumes(standing: Standing) -> tuple[VolumeStatusRow, ...] | None:
-    if standing.volumes is None:
+def _volumes(device: Standing) -> tuple[VolumeStatusRow, ...] | None:
+    if device.volumes is None:
         return None
-    return tuple(VolumeStatusRow(**structs.asdict(each)) for each in standing.volumes)
+    return tuple(VolumeStatusRow(**structs.asdict(each)) for each in device.volumes)
 
 
 def neighbours(view: FleetView, site: str = "") -> tuple[NeighbourRow, ...]:
-    """Return who hears whom at a site, or everywhere, by name."""
+    """Return the mesh connectivity of one site or of all, sorted by name."""
     return tuple(
         NeighbourRow(
             node=name,
-            peer=each.name,
-            site=standing.site,
-            state=each.state,
-            path=each.path,
-            has_hub=each.has_hub,
-            reason=each.reason,
-            at=standing.heard.at,
+            peer=peer.name,
+            site=device.site,
+            state=peer.state,
+            path=peer.path,
+            has_hub=peer.has_hub,
+            reason=peer.reason,
+            at=device.heard.at,
         )
-        for name, standing in sorted(view.standings.items())
-        if standing.heard and site in {"", standing.site} and not standing.is_revoked
-        for each in sorted(standing.heard.report.neighbours, key=lambda e: e.name)
+        for name, device in sorted(view.standings.items())
+        if device.heard and site in {"", device.site} and not device.is_revoked
+        for peer in sorted(device.heard.report.neighbours, key=lambda e: e.name)
     )
 
 
 def _facts(facts: Facts) -> FactsRow:
-    """Return what the first release reads: its `edgectl` refuses any other field."""
+    """Return only the first release's fields: its `edgectl` rejects any other."""
     return FactsRow(**{name: getattr(facts, name) for name in FIRST_FACTS})
 
 
 def replicas(view: FleetView, deployment: str = "") -> tuple[ReplicaRow, ...]:
     """Return the replicas of one deployment or of all, by slot."""
-    prefix, left = f"{deployment}/" if deployment else "", _left(view)
+    prefix, candidates = (
+        f"{deployment}/" if deployment else "",
+        _takeover_candidates(view),
+    )
     rows = [
         row
-        for standing in view.standings.values()
-        if not standing.is_revoked
-        for row in _on_node(view, standing, prefix, left)
+        for device in view.standings.values()
+        if not device.is_revoked
+        for row in _on_node(view, device, prefix, candidates)
     ]
     if view.left_behind:
         rows = _with_left_behind(rows, view.left_behind)
     rows += [
-        _nowhere(view, each)
+        _unscheduled_row(view, each)
         for each in (*view.placement.unplaced, *view.placement.waiting)
         if deployment in {"", deployment_of(each.slot)}
     ]
@@ -160,7 +164,7 @@ def replicas(view: FleetView, deployment: str = "") -> tuple[ReplicaRow, ...]:
 def _with_left_behind(
     rows: Iterable[ReplicaRow], volumes: Iterable[LeftBehind]
 ) -> list[ReplicaRow]:
-    """Return the rows; a replica that runs without its data names where that is."""
+    """Set ``data_left_on`` on the replicas that run without their data."""
     nodes: dict[tuple[str, str], str] = {(e.slot, e.runs_on): e.node for e in volumes}
     return [
         structs.replace(row, data_left_on=node)
@@ -171,49 +175,49 @@ def _with_left_behind(
 
 
 def deployment(view: FleetView, name: str) -> Status | None:
-    """Return how a deployment stands, None if there never was one of that name."""
-    kept = view.shelf.get(f"deployment/{name}")
-    if kept is None:
+    """Return a deployment's status, or None if it never existed."""
+    stored = view.shelf.get(f"deployment/{name}")
+    if stored is None:
         return None
     return Status(
         name=name,
-        version=kept.counter[0],
-        digest=kept.digest,
+        version=stored.counter[0],
+        digest=stored.digest,
         deleted=name not in view.ledger.deployments,
         expected=tuple(_expected(view, name)),
-        unplaced=tuple(_why(each) for each in _failures(view.placement, name)),
+        unplaced=tuple(_unplaced_row(each) for each in _failures(view.placement, name)),
         replicas=replicas(view, name),
-        failures=tuple(_failing(view, name, kept.counter[0])),
+        failures=tuple(_failing(view, name, stored.counter[0])),
     )
 
 
 def _failing(view: FleetView, name: str, version: int) -> Iterator[FailureRow]:
-    """Yield where a version of a deployment fails, by what devices say."""
-    for standing in view.standings.values():
-        if standing.heard is None or standing.is_revoked:
+    """Yield the failures that devices report for a revision of a deployment."""
+    for device in view.standings.values():
+        if device.heard is None or device.is_revoked:
             continue
-        for each in standing.heard.report.failures:
-            if (each.deployment, each.version) == (name, version):
+        for failure in device.heard.report.failures:
+            if (failure.deployment, failure.version) == (name, version):
                 yield FailureRow(
-                    slot=each.slot,
-                    node=standing.name,
-                    reason=each.reason,
-                    log=log_row(each.sealed_log),
+                    slot=failure.slot,
+                    node=device.name,
+                    reason=failure.reason,
+                    log=log_row(failure.sealed_log),
                 )
 
 
 def deployments(view: FleetView) -> tuple[DeploymentRow, ...]:
-    """Return every deployment there is, in a line each."""
+    """Return a summary row for each deployment."""
     healthy: Counter[tuple[str, int]] = Counter()
     expected: Counter[str] = Counter()
-    for standing in view.standings.values():
-        if standing.is_revoked:
+    for device in view.standings.values():
+        if device.is_revoked:
             continue
-        assignment = view.assignments.get(standing.device)
+        assignment = view.assignments.get(device.device)
         for place in assignment.replicas if assignment else ():
             expected[place.deployment] += 1
-        if not _is_silent(standing, contact(view, standing)):
-            for slot, status in _reported(standing).items():
+        if not _is_unreachable(device, contact(view, device)):
+            for slot, status in _reported(device).items():
                 healthy[deployment_of(slot), status.version] += status.healthy
     return tuple(
         DeploymentRow(
@@ -228,47 +232,49 @@ def deployments(view: FleetView) -> tuple[DeploymentRow, ...]:
     )
 
 
-def _reported(standing: Standing) -> dict[str, ReplicaStatus]:
-    heard = standing.heard
+def _reported(device: Standing) -> dict[str, ReplicaStatus]:
+    heard = device.heard
     return {each.slot: each for each in heard.report.replicas} if heard else {}
 
 
-def _is_silent(standing: Standing, link: Contact) -> bool:
-    return not standing.is_reporting or link.word == "dead"
+def _is_unreachable(device: Standing, link: Contact) -> bool:
+    return not device.is_reporting or link.word == "dead"
 
 
-def state(standing: Standing, link: Contact) -> str:
-    """Return the one word for a device: what counts first, then how it is connected."""
-    own = standing.state
+def state(device: Standing, link: Contact) -> str:
+    """Return a device's state; revoked and pending override its connectivity."""
+    own = device.state
     is_settled = link.word == "heard" or own in {"revoked", "pending"}
     return own if is_settled else link.word
 
 
-def contact(view: FleetView, standing: Standing) -> Contact:
-    """Return how a device is connected, and who says so."""
-    return view.links.get(standing.name) or UNKNOWN[standing.is_reporting]
+def contact(view: FleetView, device: Standing) -> Contact:
+    """Return a device's connection state and the evidence for it."""
+    return view.links.get(device.name) or UNKNOWN[device.is_reporting]
 
 
 def _revisions(statuses: Iterable[ReplicaStatus]) -> dict[str, int]:
-    found: dict[str, int] = {}
-    for each in statuses:
-        found[each.deployment] = max(each.version, found.get(each.deployment, 0))
-    return dict(sorted(found.items()))
+    newest: dict[str, int] = {}
+    for status in statuses:
+        newest[status.deployment] = max(
+            status.version, newest.get(status.deployment, 0)
+        )
+    return dict(sorted(newest.items()))
 
 
 def _on_node(
     view: FleetView,
-    standing: Standing,
+    device: Standing,
     prefix: str,
-    left: Mapping[str, Left],
+    candidates: Mapping[str, Left],
 ) -> Iterator[ReplicaRow]:
-    assignment = view.assignments.get(standing.device)
-    report = standing.heard.report if standing.heard else None
+    assignment = view.assignments.get(device.device)
+    report = device.heard.report if device.heard else None
     wanted = {each.slot: each for each in assignment.replicas} if assignment else {}
-    reported = _reported(standing)
-    link = contact(view, standing)
-    is_silent = _is_silent(standing, link)
-    alarm = view.alarms.get(standing.device, "")
+    reported = _reported(device)
+    link = contact(view, device)
+    is_unreachable = _is_unreachable(device, link)
+    alarm = view.alarms.get(device.device, "")
     for slot in {**reported, **wanted}:
         if not slot.startswith(prefix):
             continue
@@ -285,24 +291,28 @@ def _on_node(
             since=status.since,
             restarts=status.restarts,
             reason=status.reason,
-            node=standing.name,
-            site=standing.site,
+            node=device.name,
+            site=device.site,
             address=report.address if report else "",
-            device=standing.device,
+            device=device.device,
             wanted=wanted[slot].version if slot in wanted else 0,
             scale=view.scales.get(f"{status.deployment}/{status.workload}", ""),
             job=JobRow(**structs.asdict(status.job)) if status.job else None,
         )
         if alarm and slot not in reported:
             row = structs.replace(row, reason=alarm)
-        if is_silent:
+        if is_unreachable:
             is_gone = link.word in GONE
-            stuck = _homeless(left[standing.site], Slot(slot)) if is_gone else ""
-            row = _silent(row, link, stuck)
-        elif standing.scheduling == "drained" and slot in wanted:
-            stuck = _homeless(left[standing.site], Slot(slot), standing.name)
-            stays = f"nobody can take it over: {stuck}" if stuck else row.reason
-            row = structs.replace(row, reason=stays)
+            stuck = (
+                _takeover_problem(candidates[device.site], Slot(slot))
+                if is_gone
+                else ""
+            )
+            row = _mark_unknown(row, link, stuck)
+        elif device.scheduling == "drained" and slot in wanted:
+            stuck = _takeover_problem(candidates[device.site], Slot(slot), device.name)
+            reason = f"no device can take it over: {stuck}" if stuck else row.reason
+            row = structs.replace(row, reason=reason)
         yield row
 
 
@@ -318,43 +328,43 @@ def _waiting(place: ReplicaPlace) -> ReplicaStatus:
     )
 
 
-def _silent(row: ReplicaRow, link: Contact, stuck: str) -> ReplicaRow:
-    word = "offline" if link.word == "heard" else link.word
-    reason = f"{row.node} is {word}; it was {row.state} when last heard from"
-    reason += f"; nobody can take it over: {stuck}" if stuck else ""
+def _mark_unknown(row: ReplicaRow, link: Contact, stuck: str) -> ReplicaRow:
+    connection = "offline" if link.word == "heard" else link.word
+    reason = f"{row.node} is {connection}; it was {row.state} when last heard from"
+    reason += f"; no device can take it over: {stuck}" if stuck else ""
     return structs.replace(row, state="unknown", healthy=False, reason=reason)
 
 
-def _left(view: FleetView) -> dict[str, Left]:
-    """Return who is left at each site that lost a device, or has to do without one."""
+def _takeover_candidates(view: FleetView) -> dict[str, Left]:
+    """Return the remaining devices of each site with a down or drained device."""
     gone = {name for name, link in view.links.items() if link.word in GONE}
-    left: dict[str, list[Standing]] = {
-        each.site: []
-        for name, each in view.standings.items()
-        if name in gone or each.scheduling == "drained"
+    remaining: dict[str, list[Standing]] = {
+        device.site: []
+        for name, device in view.standings.items()
+        if name in gone or device.scheduling == "drained"
     }
-    for name, each in view.standings.items() if left else ():
-        is_heard = each.is_reporting and not each.is_revoked
-        if is_heard and each.site in left and name not in gone:
-            left[each.site].append(each)
-    known = not_taken_over.TakeoverInput(
+    for name, device in view.standings.items() if remaining else ():
+        is_online = device.is_reporting and not device.is_revoked
+        if is_online and device.site in remaining and name not in gone:
+            remaining[device.site].append(device)
+    inputs = not_taken_over.TakeoverInput(
         deployments=view.ledger.deployments,
         assignments=view.assignments,
         sealed=view.sealed,
     )
-    return {site: Left(neighbours, known) for site, neighbours in left.items()}
+    return {site: Left(neighbours, inputs) for site, neighbours in remaining.items()}
 
 
-def _homeless(left: Left, slot: Slot, drained: str = "") -> str:
-    """Return why none of those left at a site can take a slot over, "" if one can.
+def _takeover_problem(candidates: Left, slot: Slot, drained: str = "") -> str:
+    """Return why no candidate can take over a slot, or "" if one can.
 
-    ``drained`` is the device that has it, if that one still runs.
+    ``drained`` names the device that has the slot, if that device is still running.
     """
-    found = sorted(left.reasons(slot, is_drained=bool(drained)).items())
-    return few((f"{n}: {why}" for n, why in found if n != drained), joint="; ")
+    reasons = sorted(candidates.reasons(slot, is_drained=bool(drained)).items())
+    return few((f"{n}: {why}" for n, why in reasons if n != drained), joint="; ")
 
 
-def _nowhere(view: FleetView, unplaced: Unplaced) -> ReplicaRow:
+def _unscheduled_row(view: FleetView, unplaced: Unplaced) -> ReplicaRow:
     owner = deployment_of(unplaced.slot)
     document = view.ledger.deployments.get(owner)
     version = document.version if document else 0
@@ -374,13 +384,13 @@ def _nowhere(view: FleetView, unplaced: Unplaced) -> ReplicaRow:
 
 
 def _expected(view: FleetView, name: str) -> Iterator[Expected]:
-    for standing in view.standings.values():
-        assignment = view.assignments.get(standing.device)
-        if assignment is None or standing.is_revoked:
+    for device in view.standings.values():
+        assignment = view.assignments.get(device.device)
+        if assignment is None or device.is_revoked:
             continue
         for place in assignment.replicas:
             if place.deployment == name:
-                yield Expected(slot=place.slot, node=standing.name, term=place.term)
+                yield Expected(slot=place.slot, node=device.name, term=place.term)
 
 
 def _failures(placed: Placement, name: str) -> Iterator[Unplaced | Unmatched]:
@@ -388,7 +398,7 @@ def _failures(placed: Placement, name: str) -> Iterator[Unplaced | Unmatched]:
     yield from (u for u in placed.unmatched if u.deployment == name)
 
 
-def _why(failure: Unplaced | Unmatched) -> UnplacedRow:
+def _unplaced_row(failure: Unplaced | Unmatched) -> UnplacedRow:
     match failure:
         case Unplaced():
             slot, workload = failure.slot, workload_of(failure.slot)

@@ -1,14 +1,14 @@
-"""An HTTPS server for an ASGI application: the only import of uvicorn.
+"""An HTTPS server for an ASGI application; the only module that imports uvicorn.
 
-It takes no signals (the daemon does), writes no access log, and its socket is open
-before it says so. Nagle's algorithm is off, or every other request would take 44 ms:
-uvicorn sends head and body apart, and asyncio turns it off only where the socket itself
-says that it is TCP, which those of `socket.create_server` do not.
+It handles no signals (the daemon does), writes no access log, and listens before it
+reports readiness. Nagle's algorithm is off, or every other request would take 44 ms:
+uvicorn sends head and body separately, and asyncio disables Nagle only on sockets that
+declare the TCP protocol, which those from `socket.create_server` do not.
 
-uvicorn has no deadline for a request that does not arrive and counts whoever is
-connected, so that a few thousand silent connections would keep everybody out. Here each
-has to say something in time, and one address cannot have all of them
-(`hub.api.connections.entrance`).
+uvicorn has no timeout for a request that never arrives, and counts every open
+connection, so a few thousand idle connections would lock out all clients. Here each
+connection must send its request in time, and one address cannot take all connections
+(`hub.api.connections.listener`).
 """
 
 import asyncio
@@ -32,64 +32,64 @@ from hub.fleet.rates import Crowd
 IDLE_FOR = 75
 """Seconds a connection may be idle: edgectl keeps one open between two commands."""
 GOODBYE_WITHIN = 1
-"""Seconds for requests to end when the hub does."""
+"""Seconds for requests to finish when the hub shuts down."""
 HEAD_MAX = 16 * 1024  # bytes of a request's line and headers
 CROWD = Crowd()
 BACKLOG = 1024  # connections the kernel holds while the loop is busy
 
 
-# ASGI: (scope, receive, send), whose shapes only the two libraries need to agree on.
+# ASGI: (scope, receive, send); only the two libraries need to agree on the types.
 Application = Callable[[Any, Any, Any], Awaitable[None]]
 
 
-class _Guest(H11Protocol):
-    """Uvicorn's protocol, with an end for connections that do not say what they want.
+class _TimeoutProtocol(H11Protocol):
+    """Uvicorn's protocol, with a timeout for connections that send no request.
 
-    Once a request is being answered, the application has its own deadlines.
+    Once a request is being handled, the application's own timeouts apply.
     """
 
-    def __init__(self, server: "_Server", gone: asyncio.Event, caller: str) -> None:
+    def __init__(self, server: "_Server", closed: asyncio.Event, caller: str) -> None:
         super().__init__(server.config, server.server_state, app_state={})
-        self._silent_for = server.crowd.silent_for
-        self._gone = gone
+        self._request_timeout = server.crowd.silent_for
+        self._closed = closed
         self._caller = caller
-        self._awaited: object = None  # what has to arrive: h11's state of the client
+        self._awaited: object = None  # the h11 client state being waited on
         self._deadline: asyncio.TimerHandle | None = None
 
     def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override]  # as uvicorn's
         super().connection_made(transport)
-        self.client = (self._caller, 0)  # another hub may have handed it on
-        self._look()
+        self.client = (self._caller, 0)  # another hub may have forwarded it
+        self._update_deadline()
 
     def data_received(self, data: bytes) -> None:
         super().data_received(data)
-        self._look()
+        self._update_deadline()
 
     def connection_lost(self, exc: Exception | None) -> None:
         super().connection_lost(exc)
-        self._await(None)
-        self._gone.set()
+        self._set_deadline(None)
+        self._closed.set()
 
-    def _look(self) -> None:
-        """Start a deadline when something new has to arrive, and only then."""
+    def _update_deadline(self) -> None:
+        """Restart the deadline only when the client has to send something new."""
         has_asked = self.cycle is not None
         is_answering = has_asked and not self.cycle.response_complete
-        is_resting = self.timeout_keep_alive_task is not None
-        state = None if is_answering or is_resting else self.conn.their_state
+        is_idle = self.timeout_keep_alive_task is not None
+        state = None if is_answering or is_idle else self.conn.their_state
         if state is not self._awaited:
-            self._await(state)
+            self._set_deadline(state)
 
-    def _await(self, state: object) -> None:
+    def _set_deadline(self, state: object) -> None:
         if self._deadline is not None:
             self._deadline.cancel()
         self._awaited, self._deadline = state, None
         if state is not None:  # the rest of a body that was refused may be large
-            within = BODY_WITHIN if state is h11.SEND_BODY else self._silent_for
-            self._deadline = self.loop.call_later(within, self.transport.abort)
+            timeout = BODY_WITHIN if state is h11.SEND_BODY else self._request_timeout
+            self._deadline = self.loop.call_later(timeout, self.transport.abort)
 
 
 class _Server(uvicorn.Server):
-    """Uvicorn without its signal handling, that says when it serves."""
+    """Uvicorn's server without signal handling, and with a readiness event."""
 
     def __init__(self, config: uvicorn.Config, crowd: Crowd) -> None:
         super().__init__(config)
@@ -106,9 +106,9 @@ class _Server(uvicorn.Server):
 
 
 def bind(address: str, port: int) -> socket.socket:
-    """Return a listening socket; raise `ConfigError` if the address is not free.
+    """Return a listening socket; raise `ConfigError` if the address is in use.
 
-    "" is every address, of both families where the kernel has both.
+    "" means all addresses, both IPv4 and IPv6 if the kernel supports both.
     """
     is_dual = not address and socket.has_dualstack_ipv6()
     family = socket.AF_INET6 if is_dual or ":" in address else socket.AF_INET
@@ -127,7 +127,7 @@ def bind(address: str, port: int) -> socket.socket:
 
 
 @asynccontextmanager
-async def serving(  # noqa: PLR0913 - what is served, where, and to whom
+async def serving(  # noqa: PLR0913 - the application, its socket and its limits
     application: Application,
     listening: socket.socket,
     context: ssl.SSLContext,
@@ -136,7 +136,7 @@ async def serving(  # noqa: PLR0913 - what is served, where, and to whom
     *,
     is_hub: IsHub | None = None,
 ) -> AsyncIterator[None]:
-    """Serve while the context is open; ``counters`` learn what was refused."""
+    """Serve while the context is open; ``counters`` counts refused connections."""
     config = uvicorn.Config(
         application,
         http="h11",
@@ -153,11 +153,13 @@ async def serving(  # noqa: PLR0913 - what is served, where, and to whom
         timeout_graceful_shutdown=GOODBYE_WITHIN,
     )
     server = _Server(config, crowd)
-    entrance = Entrance(context, crowd, counters, is_hub)
+    listener = Entrance(context, crowd, counters, is_hub)
     async with asyncio.TaskGroup() as tasks:
         tasks.create_task(server.serve(sockets=[]))
         await server.ready.wait()
-        receiving = tasks.create_task(entrance.run(listening, partial(_Guest, server)))
+        receiving = tasks.create_task(
+            listener.run(listening, partial(_TimeoutProtocol, server))
+        )
         try:
             yield
         finally:

@@ -1,12 +1,13 @@
-"""Who may read: an operator answers a challenge and gets a token for a while.
+"""Operator sessions: challenge-response login and short-lived bearer tokens.
 
-- A challenge carries its own expiry and proof (HMAC), so asking for a million of them
-  costs the hub no memory. It is good once: answered ones are remembered until they end.
-- The answer names the hub's key, so that no hub can pass it on to another, and is
-  signed by an operator the trust document names now.
-- A token is random, kept as a digest, and ends early when its operator leaves trust.
+- A challenge carries its own expiry and HMAC, so issuing a million costs the hub no
+  memory. It is valid once: answered challenges are remembered until they expire.
+- The response names the hub's key, so no hub can replay it to another. It must be
+  signed by an operator in the current trust document.
+- A token is random, stored as a digest, and stops working when its operator is removed
+  from the trust document.
 
-``now`` is seconds since the epoch; randomness comes as arguments.
+``now`` is Unix time in seconds; random values are passed in as arguments.
 """
 
 import hashlib
@@ -21,7 +22,7 @@ from edge.errors import WireError
 from edge.trust import Ledger, Refused, authority
 
 NONCE_FOR = 60.0
-TOKEN_FOR = 900.0  # fifteen minutes; edgectl asks again without typing
+TOKEN_FOR = 900.0  # fifteen minutes; edgectl renews it without a prompt
 TOKENS_MAX = 1024
 RANDOM_BYTES = 16
 EXPIRY_BYTES = 8
@@ -38,7 +39,7 @@ class Reader(Struct, frozen=True, kw_only=True):
 
 @dataclass(slots=True, kw_only=True)
 class Sessions:
-    """Challenges that were answered, tokens that hold; ``secret`` is this start's."""
+    """Answered challenges and open sessions. ``secret`` is new at every hub start."""
 
     secret: bytes = field(repr=False)
     hub: str
@@ -47,7 +48,7 @@ class Sessions:
     readers: dict[str, Reader] = field(default_factory=dict)
 
     def challenge(self, random: bytes, now: float) -> str:
-        """Return a nonce that is good for a minute, once."""
+        """Return a single-use nonce that is valid for a minute."""
         expiry = int(now + NONCE_FOR).to_bytes(EXPIRY_BYTES)
         body = random[:RANDOM_BYTES] + expiry
         return sealing.to_text(body + self._proof(body))
@@ -55,7 +56,7 @@ class Sessions:
     def open(
         self, data: bytes, token: str, ledger: Ledger, now: float
     ) -> Refused | None:
-        """Let ``token`` read if ``data`` answers a challenge; return why not."""
+        """Open a session for ``token`` if ``data`` is valid; else return why not."""
         try:
             sealed = envelope.decode(data)
             signers = envelope.signers(sealed)
@@ -71,7 +72,7 @@ class Sessions:
         return refused
 
     def reader(self, token: str, ledger: Ledger, now: float) -> Reader | None:
-        """Return whose token this is, None when it does not hold."""
+        """Return a token's session, or None if the token is not valid."""
         reader = self.readers.get(_digest(token))
         if reader is None or reader.ends_at <= now:
             return None
@@ -82,7 +83,7 @@ class Sessions:
     ) -> Refused | None:
         if not isinstance(document, Session):
             return Refused(
-                reason="wrong-kind", problem="it is no answer to a challenge"
+                reason="wrong-kind", problem="it is not a challenge response"
             )
         if document.fleet != ledger.fleet:
             problem = f"it is for fleet {document.fleet!r}, this is {ledger.fleet!r}"
@@ -90,7 +91,7 @@ class Sessions:
         if document.hub != self.hub:
             return Refused(reason="wrong-recipient", problem="it is for another hub")
         if not self._redeem(document.nonce, now):
-            problem = "the challenge is not ours, too old, or was answered before"
+            problem = "the challenge is unknown, expired or already used"
             return Refused(reason="expired", problem=problem)
         return None
 
@@ -109,18 +110,18 @@ class Sessions:
         return now < ends_at <= now + NONCE_FOR + 1.0
 
     def _remember(self, token: str, key: str, now: float) -> None:
-        held = {key: each for key, each in self.readers.items() if each.ends_at > now}
-        while len(held) >= TOKENS_MAX:
-            del held[next(iter(held))]
-        held[_digest(token)] = Reader(key=key, ends_at=now + TOKEN_FOR)
-        self.readers = held
+        live = {key: each for key, each in self.readers.items() if each.ends_at > now}
+        while len(live) >= TOKENS_MAX:
+            del live[next(iter(live))]
+        live[_digest(token)] = Reader(key=key, ends_at=now + TOKEN_FOR)
+        self.readers = live
 
     def _proof(self, body: bytes) -> bytes:
         return hmac.digest(self.secret, body, "sha256")[:PROOF_BYTES]
 
 
 def is_operator(key: str, ledger: Ledger) -> bool:
-    """Return whether root names this key an operator's now."""
+    """Return whether the current trust document lists this key as an operator's."""
     trust = ledger.trust
     return trust is not None and any(each.key == key for each in trust.operators)
 

@@ -1,4 +1,4 @@
-"""What devices measured, and what they cost, as the API tells it."""
+"""Builds API responses for device metrics, network traffic and flash writes."""
 
 from collections.abc import Iterable, Mapping
 
@@ -12,59 +12,59 @@ from hub.telemetry.cost import Traffic
 from hub.telemetry.history import KEYS_MAX, History
 
 SERIES_MAX = 32
-"""Figures whose day is in one answer: half a megabyte."""
+"""Metrics whose 24-hour history fits in one response: half a megabyte."""
 
 
 def telemetry(history: History, node: str, keys: str) -> Telemetry:
-    """Return the latest figures, and the day of those named, with commas between."""
-    named = dict.fromkeys(key for key in keys.split(",") if key)
-    found = history.day(node, list(named)[:SERIES_MAX])
+    """Return the latest metrics, and a day's history of the comma-separated keys."""
+    requested = dict.fromkeys(key for key in keys.split(",") if key)
+    series = history.day(node, list(requested)[:SERIES_MAX])
     return Telemetry(
         node=node,
         at=history.heard_at(node),
         latest=dict(sorted(history.latest(node).items())),
-        series={key: points for key, points in found.items() if points},
+        series={key: points for key, points in series.items() if points},
     )
 
 
 def figures(
     view: FleetView, history: History, keys: str, after: str, limit: int
 ) -> Figures:
-    """Return the latest figures of devices behind ``after``, by name.
+    """Return the latest metrics of the devices after ``after``, by name.
 
-    ``keys`` names those that are wanted, with commas between; none are all.
+    ``keys`` is a comma-separated list of metrics; empty means all.
     """
     wanted = frozenset(list(filter(None, keys.split(",")))[:KEYS_MAX])
-    found = [
-        each
-        for name, each in view.standings.items()
-        if name > after and not each.is_revoked
+    devices = [
+        device
+        for name, device in view.standings.items()
+        if name > after and not device.is_revoked
     ]
 
-    def row(standing: Standing) -> FiguresRow:
-        name = standing.name
+    def row(status: Standing) -> FiguresRow:
+        name = status.name
         latest, speeds = history.latest(name), history.speeds(name)
         return FiguresRow(
             node=name,
-            site=standing.site,
-            state=rows.state(standing, rows.contact(view, standing)),
+            site=status.site,
+            state=rows.state(status, rows.contact(view, status)),
             at=history.heard_at(name),
-            latest={key: latest[key] for key in sorted(_asked(latest, wanted))},
-            speeds={key: speeds[key] for key in sorted(_asked(speeds, wanted))},
+            latest={key: latest[key] for key in sorted(_select_keys(latest, wanted))},
+            speeds={key: speeds[key] for key in sorted(_select_keys(speeds, wanted))},
         )
 
     return Figures(
-        nodes=tuple(map(row, found[:limit])),
-        next=found[limit - 1].name if len(found) > limit else "",
+        nodes=tuple(map(row, devices[:limit])),
+        next=devices[limit - 1].name if len(devices) > limit else "",
     )
 
 
-def _asked(found: Mapping[str, float], wanted: frozenset[str]) -> Iterable[str]:
-    return wanted & found.keys() if wanted else found
+def _select_keys(values: Mapping[str, float], wanted: frozenset[str]) -> Iterable[str]:
+    return wanted & values.keys() if wanted else values
 
 
 def costs(view: FleetView, history: History, traffic: Traffic) -> Costs:
-    """Return what each device costs that belongs to the fleet."""
+    """Return the network traffic and flash writes of each unrevoked device."""
     return Costs(
         counted_at=traffic.since,
         nodes=tuple(

@@ -1,1 +1,1 @@
-"""Open this to change who may connect to the API, and how connections are handed on."""
+"""TCP connection handling for the API: limits, forwarding and the PROXY protocol."""

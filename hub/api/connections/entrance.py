@@ -1,8 +1,8 @@
-"""Who comes in: TLS connections for a server, only so many from one address.
+"""The API's TLS listener, which limits the connections per client address.
 
-asyncio's own servers give a handshake a minute, and hear of an address only afterwards.
-Whoever is one too many is cut off without a word: a device takes that for a hub out of
-reach and tries again, while a refusal would end its attempt to join.
+asyncio's own servers allow a minute for the handshake and reveal the address only
+afterwards. A connection over the limit is closed without a response: a device treats
+that as an unreachable hub and retries, whereas an error would abort its enrolment.
 """
 
 import asyncio
@@ -19,19 +19,19 @@ from hub.fleet import rates
 from hub.fleet.rates import Crowd, Shares
 
 READ_MAX = 32 * 1024
-"""Bytes asyncio reads from a connection at once: two records of TLS."""
+"""Bytes that asyncio reads from a connection at once: two TLS records."""
 AGAIN_AFTER = 1.0
-"""Seconds until the next try when this process has no file left for a connection."""
+"""Seconds to wait when the process has run out of file descriptors."""
 
 Welcome = Callable[[asyncio.Event, str], asyncio.Protocol]
-"""Makes the protocol for a caller's address; it sets the event when that is gone."""
+"""Creates the protocol for a client address; it sets the event on disconnect."""
 Receive = Callable[[socket.socket, str], Coroutine[None, None, None]]
 IsHub = Callable[[str], bool]
-"""Says whether an address may hand on the connections of others."""
+"""Returns whether an address is a hub, which may forward other clients' connections."""
 
 
 class Entrance:
-    """Accepts connections, and knows them until they end."""
+    """Accepts TLS connections and counts them until they close."""
 
     def __init__(
         self,
@@ -40,81 +40,81 @@ class Entrance:
         counters: Counter[str],
         is_hub: IsHub | None,
     ) -> None:
-        """``counters`` learn how many were one too many."""
+        """``counters`` counts the connections that exceed the limit."""
         self._context = context
         self._is_hub = is_hub
-        self._shares = Shares(all_max=crowd.open_max, each_max=crowd.address_max)
-        self._within = crowd.silent_for
+        self._quotas = Shares(all_max=crowd.open_max, each_max=crowd.address_max)
+        self._timeout = crowd.silent_for
         self._counters = counters
 
-    async def run(self, listening: socket.socket, welcome: Welcome) -> None:
-        """Let in whoever may until cancelled, and stop listening then.
+    async def run(self, listening: socket.socket, make_protocol: Welcome) -> None:
+        """Accept connections until cancelled, then stop listening.
 
-        Connections that are open stay so: the server ends them, with an answer.
+        Open connections stay open: the server closes them after responding.
         """
-        # Each connection holds as much from its first moment; asyncio's 256 KiB would
-        # be a gigabyte for 4,000 silent ones, and nothing else sets it.
+        # Every connection allocates this buffer at once. asyncio's 256 KiB would take a
+        # gigabyte for 4,000 idle connections, and there is no other way to set it.
         asyncio.sslproto.SSLProtocol.max_size = READ_MAX
         with listening:
             async with asyncio.TaskGroup() as tasks:
-                await accept(listening, tasks, partial(self._receive, welcome))
+                await accept(listening, tasks, partial(self._handle, make_protocol))
 
-    async def _receive(
-        self, welcome: Welcome, opened: socket.socket, address: str
+    async def _handle(
+        self, make_protocol: Welcome, connection: socket.socket, address: str
     ) -> None:
         try:
             if self._is_hub is not None and self._is_hub(address):
-                async with asyncio.timeout(self._within):
-                    address = await _handed_on(opened) or address
+                async with asyncio.timeout(self._timeout):
+                    address = await _read_proxy_header(connection) or address
         except (OSError, ValueError):
-            opened.close()
+            connection.close()
             return
-        with self._shares.hold(rates.sender(address)) as place:
-            if not place.grow(1):
+        with self._quotas.hold(rates.sender(address)) as quota:
+            if not quota.grow(1):
                 self._counters["connection: too-many"] += 1
-                opened.close()
+                connection.close()
                 return
-            gone = asyncio.Event()
+            closed = asyncio.Event()
             try:
                 await asyncio.get_running_loop().connect_accepted_socket(
-                    lambda: welcome(gone, address),
-                    opened,
+                    lambda: make_protocol(closed, address),
+                    connection,
                     ssl=self._context,
-                    ssl_handshake_timeout=self._within,
+                    ssl_handshake_timeout=self._timeout,
                 )
-            except OSError:  # no TLS, too slow, or gone: a scanner, a health check
+            except OSError:  # not TLS, too slow or closed: a scanner, a health check
                 return
-            await gone.wait()
+            await closed.wait()
 
 
 async def accept(
     listening: socket.socket, tasks: asyncio.TaskGroup, receive: Receive
 ) -> None:
-    """Give each connection a task, until cancelled; none is lost by that."""
+    """Start a task for each connection until cancelled, without losing any."""
     listening.settimeout(0)  # never block: asyncio waits
     while True:
-        await dial.readable(listening)  # so a flood does not keep the loop to itself
+        await dial.readable(listening)  # yields, so a flood cannot starve the loop
         try:
-            opened, address = listening.accept()
+            connection, address = listening.accept()
         except (BlockingIOError, ConnectionError):
             continue
         except OSError:
             await asyncio.sleep(AGAIN_AFTER)
             continue
-        opened.settimeout(0)
-        tasks.create_task(receive(opened, address[0]))
+        connection.settimeout(0)
+        tasks.create_task(receive(connection, address[0]))
 
 
-async def _handed_on(opened: socket.socket) -> str:
-    """Return whose connection another hub says it is, "" for that machine's own."""
-    loop, said = asyncio.get_running_loop(), b""
-    await dial.readable(opened)
-    if opened.recv(1, socket.MSG_PEEK) != proxy.BEGIN[:1]:
+async def _read_proxy_header(connection: socket.socket) -> str:
+    """Return the client address from a PROXY header, or "" if there is none."""
+    loop, header = asyncio.get_running_loop(), b""
+    await dial.readable(connection)
+    if connection.recv(1, socket.MSG_PEEK) != proxy.BEGIN[:1]:
         return ""
-    while not said.endswith(proxy.END) and (
-        more := await loop.sock_recv(opened, proxy.LINE_MAX - len(said))
+    while not header.endswith(proxy.END) and (
+        more := await loop.sock_recv(connection, proxy.LINE_MAX - len(header))
     ):
-        said += more
-    address = proxy.caller(said)
-    await loop.sock_sendall(opened, proxy.TAKEN)
+        header += more
+    address = proxy.caller(header)
+    await loop.sock_sendall(connection, proxy.TAKEN)
     return address

@@ -1,7 +1,7 @@
-"""Hands connections on to the hub's new machine, while devices know the old address.
+"""TCP forwarding to the hub's new machine, while devices still use the old address.
 
-Bytes go through as they are: TLS is between the device and the new machine, whose
-certificate holds for the old address as well. Nothing is read here, and nothing kept.
+Bytes are copied unchanged and never read or stored. TLS runs between the device and the
+new machine, whose certificate is also valid for the old address.
 """
 
 import asyncio
@@ -16,51 +16,51 @@ PIECE = 64 * 1024  # bytes
 Line = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 
 
-async def run(places: Sequence[Place], target: str, ends: asyncio.Event) -> None:
-    """Serve until ``ends`` is set; raise `ConfigError` where a port is taken."""
-    async with AsyncExitStack() as open_ones:
-        for place in places:
-            server = await _serve(place, target)
-            open_ones.callback(server.close)
-        await ends.wait()
+async def run(addresses: Sequence[Place], target: str, stop: asyncio.Event) -> None:
+    """Forward until the event is set; raise `ConfigError` if a port is in use."""
+    async with AsyncExitStack() as servers:
+        for listen in addresses:
+            server = await _serve(listen, target)
+            servers.callback(server.close)
+        await stop.wait()
 
 
-async def _serve(place: Place, target: str) -> asyncio.Server:
-    async def pass_on(
+async def _serve(listen: Place, target: str) -> asyncio.Server:
+    async def forward(
         reader: asyncio.StreamReader, writer: asyncio.StreamWriter
     ) -> None:
         try:
             async with asyncio.timeout(CONNECT_WITHIN):
-                there = await asyncio.open_connection(target, place.port)
+                upstream = await asyncio.open_connection(target, listen.port)
         except (OSError, TimeoutError):
             writer.close()  # the device tries again
             return
-        await join((reader, writer), there)
+        await join((reader, writer), upstream)
 
-    host = None if place.host in EVERYWHERE else place.host
+    host = None if listen.host in EVERYWHERE else listen.host
     try:
-        return await asyncio.start_server(pass_on, host, place.port)
+        return await asyncio.start_server(forward, host, listen.port)
     except OSError as error:
-        problem = f"cannot listen on port {place.port}: {error.strerror}"
+        problem = f"cannot listen on port {listen.port}: {error.strerror}"
         raise ConfigError(f"{problem}; stop the hub on this machine first") from error
 
 
-async def join(caller: Line, called: Line) -> None:
-    """Copy both ways until who was called is done: a caller may never say so."""
+async def join(client: Line, upstream: Line) -> None:
+    """Copy both ways until the upstream closes; the client may never close."""
     try:
         async with asyncio.TaskGroup() as group:
-            asking = group.create_task(_copy(caller[0], called[1]))
-            await _copy(called[0], caller[1])
-            asking.cancel()
+            upload = group.create_task(_copy(client[0], upstream[1]))
+            await _copy(upstream[0], client[1])
+            upload.cancel()
     finally:
-        caller[1].close()
-        called[1].close()
+        client[1].close()
+        upstream[1].close()
 
 
 async def _copy(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
     with suppress(OSError):
-        while piece := await reader.read(PIECE):
-            writer.write(piece)
+        while chunk := await reader.read(PIECE):
+            writer.write(chunk)
             await writer.drain()
     with suppress(OSError):
         if writer.can_write_eof():

@@ -1,7 +1,8 @@
-"""How a hub that follows says whose connection it hands on: PROXY protocol, version 1.
+"""PROXY protocol version 1: a follower hub passes a client's address to the leader.
 
-Without it all its callers would share one rate limit. The leader answers the line with
-one byte. Until then nothing of the caller's was sent, so it can wait for the next one.
+Without it, all clients of a follower would share one rate limit. The leader
+acknowledges the header with one byte. No client data is sent before that, so the
+connection can still wait for the next leader.
 """
 
 from ipaddress import IPv6Address, ip_address
@@ -11,24 +12,24 @@ LINE_MAX = 107
 WORDS = 6
 
 
-def line(caller: tuple[str, int], called: tuple[str, int]) -> bytes:
-    """Return what stands before a caller's first byte."""
-    source, target = plain(caller[0]), plain(called[0])
+def line(client: tuple[str, int], server: tuple[str, int]) -> bytes:
+    """Return the header that precedes the client's first byte."""
+    source, target = plain(client[0]), plain(server[0])
     family = "TCP6" if ":" in source else "TCP4"
-    return BEGIN + f" {family} {source} {target} {caller[1]} {called[1]}".encode() + END
+    return BEGIN + f" {family} {source} {target} {client[1]} {server[1]}".encode() + END
 
 
-def caller(said: bytes) -> str:
-    """Return the address that a line names; raise `ValueError` for anything else."""
-    words = said.split(b" ")
-    if len(words) != WORDS or words[0] != BEGIN or not said.endswith(END):
-        raise ValueError("cannot read whose connection it is")
-    return plain(words[2].decode())
+def caller(header: bytes) -> str:
+    """Return the client address in a header; raise `ValueError` if it is invalid."""
+    fields = header.split(b" ")
+    if len(fields) != WORDS or fields[0] != BEGIN or not header.endswith(END):
+        raise ValueError("invalid PROXY protocol header")
+    return plain(fields[2].decode())
 
 
 def plain(address: str) -> str:
-    """Return an address in one spelling, whatever kind of socket showed it."""
-    found = ip_address(address.partition("%")[0])
+    """Return an IP address without its zone, and an IPv4-mapped one as IPv4."""
+    parsed = ip_address(address.partition("%")[0])
     return str(
-        (found.ipv4_mapped or found) if isinstance(found, IPv6Address) else found
+        (parsed.ipv4_mapped or parsed) if isinstance(parsed, IPv6Address) else parsed
     )

@@ -79,7 +79,7 @@ async def test_the_hub_notes_who_calls(desk, ask):
     await desk.flush()
     events = await desk.archive.events(None, 5)
     assert ("call", "n1") in {(each.kind, each.subject) for each in events}
-    assert any(each.text.startswith("operator calls") for each in events)
+    assert any(each.text.startswith("operator opened a remote call") for each in events)
 
 
 async def test_a_device_that_went_away_is_said_to_be(desk, ask):

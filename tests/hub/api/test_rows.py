@@ -275,7 +275,7 @@ def test_a_replica_that_nobody_can_take_over_says_why() -> None:
     web = builders.workload(replicas=2, ports=ports, failover="available")
     first, _ = rows.replicas(lost(signed(builders.deployment(workloads=(web,)))))
     assert first.reason.endswith(
-        "; nobody can take it over: n2: port 8080/tcp is taken by web/web.2"
+        "; no device can take it over: n2: port 8080/tcp is taken by web/web.2"
     )
 
 
@@ -287,7 +287,7 @@ def test_a_replica_that_cannot_leave_a_drained_device_says_why() -> None:
     drained = signed(builders.node(N1, scheduling="drained"))
     first, _ = rows.replicas(both(deployment, drained, **assigned("web/web.1")))
     why = "n2: port 8080/tcp is taken by web/web.2"
-    assert first.reason == f"nobody can take it over: {why}"
+    assert first.reason == f"no device can take it over: {why}"
 
 
 def test_a_large_site_names_a_few_that_cannot_take_a_replica_over() -> None:

@@ -18,5 +18,5 @@ def test_the_leader_learns_who_called(shown: str, meant: str) -> None:
 @pytest.mark.parametrize("said", [b"POST / HTTP/1.1\r\n", b"PROXY TCP4 me b 1 2\r\n"])
 def test_anything_else_names_nobody(said: bytes) -> None:
     """Its connection is closed."""
-    with pytest.raises(ValueError, match=r"cannot read|not appear"):
+    with pytest.raises(ValueError, match=r"invalid PROXY|not appear"):
         proxy.caller(said)
