@@ -1,1 +1,1 @@
-"""Open this to change what other programs read of the fleet, and are told of MQTT."""
+"""Integrations for external programs: Prometheus, Home Assistant and AsyncAPI."""

@@ -1,7 +1,7 @@
-"""MQTT for machines: AsyncAPI 3, made from the shapes that our programs use.
+"""The AsyncAPI 3 description of the MQTT topics, built from the message types.
 
-`GET /asyncapi.json` is this, and docs/asyncapi.json the same for those without a hub.
-`tests/hub/integrations/test_asyncapi.py` holds it to `edge.topics`, both ways.
+It is served at `GET /asyncapi.json` and stored as docs/asyncapi.json.
+`tests/hub/integrations/test_asyncapi.py` checks that it matches `edge.topics` exactly.
 """
 
 import inspect
@@ -21,24 +21,24 @@ from hub.integrations.examples import examples
 PARAMETERS = {
     "fleet": "the fleet's name",
     "node": "the device's name",
-    "to": "name of the device that reads it",
-    "sender": "name of the device that says it",
+    "to": "name of the receiving device",
+    "sender": "name of the sending device",
     "deployment": "name of the deployment",
     "workload": "name of the workload in it",
-    "identity": "the alert's own, as in its message",
+    "identity": "the alert's ID, as in its message",
 }
 
 
 @cache
 def describe() -> Object:
-    """Return the whole description."""
-    said = examples()
+    """Return the AsyncAPI document."""
+    payloads = examples()
     signed = {
         f"Signed{each.__name__}": channels.signed(each) for each in channels.SIGNED
     }
     described, named = schemas.fill(
         {
-            "messages": {name: _message(name, said[name]) for name in CHANNELS},
+            "messages": {name: _message(name, payloads[name]) for name in CHANNELS},
             "schemas": signed,
         }
     )
@@ -48,9 +48,9 @@ def describe() -> Object:
             "title": "Tutti over MQTT",
             "version": f"1.{numbers.newest()}.0",
             "description": (
-                "What hub, devices and dashboards say to each other. Signed documents "
+                "The messages between hub, devices and dashboards. Signed documents "
                 "are DSSE envelopes: `payload` is base64url of the JSON that "
-                "`contentSchema` describes, and counts only with its signatures."
+                "`contentSchema` describes, and is valid only with its signatures."
             ),
             "license": {
                 "name": "Apache-2.0",
@@ -67,7 +67,7 @@ def describe() -> Object:
             "securitySchemes": {
                 "certificate": {
                     "type": "X509",
-                    "description": "`edgectl mqtt certificate NAME` makes one",
+                    "description": "`edgectl mqtt certificate NAME` issues one",
                 }
             },
         },
@@ -78,7 +78,7 @@ SERVER: Object = {
     "host": "{hub}:8883",
     "protocol": "secure-mqtt",
     "protocolVersion": "5.0",
-    "description": "The hub's broker. It takes clients of MQTT 3.1.1 as well.",
+    "description": "The hub's broker. It also accepts MQTT 3.1.1 clients.",
     "variables": {"hub": {"description": "the hub's address", "default": "hub"}},
     "security": [{"$ref": "#/components/securitySchemes/certificate"}],
 }
@@ -86,13 +86,13 @@ SERVER: Object = {
 
 def _channel(name: str) -> Object:
     build, channel = getattr(topics, name), CHANNELS[name]
-    words = tuple(inspect.signature(build).parameters)
-    kept = "retained" if channel.is_retained else "not retained"
-    way = f"From {channel.by} to {' and '.join(channel.to)}"
+    names = tuple(inspect.signature(build).parameters)
+    retention = "retained" if channel.is_retained else "not retained"
+    direction = f"From {channel.by} to {' and '.join(channel.to)}"
     return {
-        "address": build(*(f"{{{word}}}" for word in words)),
-        "description": f"{channel.text} {way}, {kept}, QoS {channel.qos}.",
-        "parameters": {word: {"description": PARAMETERS[word]} for word in words},
+        "address": build(*(f"{{{key}}}" for key in names)),
+        "description": f"{channel.text} {direction}, {retention}, QoS {channel.qos}.",
+        "parameters": {key: {"description": PARAMETERS[key]} for key in names},
         "messages": {name: {"$ref": f"#/components/messages/{name}"}},
     }
 
@@ -112,24 +112,24 @@ def _message(name: str, example: bytes) -> Object:
 
 
 def _operations() -> Iterator[tuple[str, Object]]:
-    """Yield who sends and who receives: a program is one of them, by its tag."""
+    """Yield the send and receive operations, tagged with the program's role."""
     for name, channel in CHANNELS.items():
         yield (
             f"{channel.by}_sends_{name}",
             _operation(name, channel, channel.by, "send"),
         )
-        for who in channel.to:
-            told = _operation(name, channel, who, "receive")
-            yield f"{who}_receives_{name}", told
+        for role in channel.to:
+            operation = _operation(name, channel, role, "receive")
+            yield f"{role}_receives_{name}", operation
 
 
-def _operation(name: str, channel: Channel, who: Who, action: str) -> Object:
+def _operation(name: str, channel: Channel, role: Who, action: str) -> Object:
     binding: Object = {"qos": channel.qos, "bindingVersion": "0.2.0"}
     if action == "send":
         binding["retain"] = channel.is_retained
     return {
         "action": action,
         "channel": {"$ref": f"#/channels/{name}"},
-        "tags": [{"name": who}],
+        "tags": [{"name": role}],
         "bindings": {"mqtt": binding},
     }

@@ -1,7 +1,7 @@
-"""Every MQTT topic, by its function in `edge.topics`: who says what there, and how.
+"""The catalogue of MQTT topics: each one's sender, receivers, payload and QoS.
 
-`hub.integrations.asyncapi` makes the description for programs of it. Where a schema
-belongs stands a type, as in `hub.api.openapi`.
+`hub.integrations.asyncapi` builds the AsyncAPI document from it. As in
+`hub.api.openapi`, a Python type stands wherever a schema belongs.
 """
 
 from collections.abc import Iterator, Mapping
@@ -21,11 +21,11 @@ from edge.telemetry.keys import HIGHEST, LOWEST, Subject
 Who = Literal["hub", "device", "dashboard"]
 BINARY = "application/octet-stream"
 SIGNED: tuple[type[Document], ...] = (*kinds.KEPT, documents.Report)
-"""Documents that travel over MQTT."""
+"""The signed document types that are sent over MQTT."""
 
 
 class Channel(Struct, frozen=True, kw_only=True):
-    """What is said at a topic."""
+    """The description of one MQTT topic."""
 
     by: Who
     to: tuple[Who, ...]
@@ -36,11 +36,11 @@ class Channel(Struct, frozen=True, kw_only=True):
     qos: int = 1
 
 
-def signed(shape: type[Document]) -> Object:
+def signed(document_type: type[Document]) -> Object:
     """Return the schema of an envelope with a document of one kind."""
-    kind = documents.kind_of(shape)
+    kind = documents.kind_of(document_type)
     prefix = envelope.TYPE_PREFIX.replace(".", r"\.")
-    inside = {"contentMediaType": "application/json", "contentSchema": shape}
+    inside = {"contentMediaType": "application/json", "contentSchema": document_type}
     return {
         "description": f"A signed document (DSSE v1): {kind}",
         "allOf": [envelope.Envelope],
@@ -51,11 +51,11 @@ def signed(shape: type[Document]) -> Object:
     }
 
 
-def _named(shape: type[Document]) -> Object:
-    return {"$ref": f"#/components/schemas/Signed{shape.__name__}"}
+def _schema_ref(document_type: type[Document]) -> Object:
+    return {"$ref": f"#/components/schemas/Signed{document_type.__name__}"}
 
 
-def _bundle(*shapes: type[Document]) -> Object:
+def _bundle(*document_types: type[Document]) -> Object:
     return {
         "type": "object",
         "description": f"Signed documents, at most {envelope.BUNDLE_MAX} bytes",
@@ -64,85 +64,85 @@ def _bundle(*shapes: type[Document]) -> Object:
             "documents": {
                 "type": "array",
                 "maxItems": envelope.BUNDLE_COUNT_MAX,
-                "items": {"anyOf": [_named(each) for each in shapes]},
+                "items": {"anyOf": [_schema_ref(each) for each in document_types]},
             }
         },
     }
 
 
-def _figures(*of: Subject, **more: object) -> Object:
-    """Return the schema of flat JSON with what is measured of these."""
-    found: Object = {
+def _metrics_schema(*subjects: Subject, **more: object) -> Object:
+    """Return the schema of a flat JSON object with these subjects' metrics."""
+    schema: Object = {
         "type": "object",
-        "description": "Figures since the message before; each may be missing",
-        "properties": {**more, **dict(_figure(*of))},
+        "description": "Metrics since the previous message; each is optional",
+        "properties": {**more, **dict(_metric_properties(*subjects))},
     }
-    if "workload" in of:
+    if "workload" in subjects:
         published = keys.APP_NAME.pattern
-        text = "what the workload publishes itself"
-        found["patternProperties"] = {
+        text = "a custom metric that the workload publishes"
+        schema["patternProperties"] = {
             f"^{keys.APP}{published}$": {"type": "number", "description": text}
         }
-    return found
+    return schema
 
 
-def _figure(*of: Subject) -> Iterator[tuple[str, Object]]:
+def _metric_properties(*subjects: Subject) -> Iterator[tuple[str, Object]]:
     for key in keys.TABLE:
-        if not set(of) & set(key.of):
+        if not set(subjects) & set(key.of):
             continue
         text = f"{key.text}; in {key.unit}"
         yield key.name, {"type": "number", "description": text}
         if key.degrade == "extremes":
             for end, word in ((LOWEST, "lowest"), (HIGHEST, "highest")):
-                said = f"the {word} {key.name}, where it differs; in {key.unit}"
-                yield key.name + end, {"type": "number", "description": said}
+                description = f"the {word} {key.name}, where it differs; in {key.unit}"
+                yield key.name + end, {"type": "number", "description": description}
 
 
 def _bytes(text: str) -> Object:
     return {"type": "string", "format": "binary", "description": text}
 
 
-FRAME = _bytes("a frame: 16 bytes name the call, one its kind, the rest is sealed")
+FRAME = _bytes("a frame: 16 bytes of call ID, one of kind, the rest encrypted")
 CHANNELS: Mapping[str, Channel] = {
     "reads": Channel(
         by="hub",
         to=("device", "dashboard"),
-        text="The highest schema number that hub and devices read.",
+        text="The highest schema version that hub and devices support.",
         says=schemas.Notice,
         is_retained=True,
     ),
     "trust": Channel(
         by="hub",
         to=("device", "dashboard"),
-        text="Who may sign what: the last trust documents, oldest first.",
+        text="The latest trust documents (keys and their rights), oldest first.",
         says=_bundle(documents.Trust),
         is_retained=True,
     ),
     "revocation": Channel(
         by="hub",
         to=("device", "dashboard"),
-        text="Who is trusted no more.",
+        text="The revocation list.",
         says=_bundle(documents.Revocation),
         is_retained=True,
     ),
     "beacon": Channel(
         by="hub",
         to=("device", "dashboard"),
-        text="The hub's word that what it published is fresh.",
+        text="The hub's signed statement that its documents are current.",
         says=_bundle(documents.Beacon),
         is_retained=True,
     ),
     "soon": Channel(
         by="hub",
         to=("device", "dashboard"),
-        text="Somebody begins to deploy something: devices wake Podman.",
+        text="A deploy is imminent, so devices start Podman early.",
         says={"type": "object", "description": "Empty"},
         qos=0,
     ),
     "desired": Channel(
         by="hub",
         to=("device",),
-        text="What a device should run, and the documents that it lacks for it.",
+        text="A device's desired state, and the documents that it still needs.",
         says=_bundle(
             documents.Node,
             documents.Deployment,
@@ -158,7 +158,7 @@ CHANNELS: Mapping[str, Channel] = {
     "plan": Channel(
         by="hub",
         to=("device",),
-        text="What the devices of a site need to take over for each other.",
+        text="The failover plan of a site, and the documents that it needs.",
         says=_bundle(
             documents.Voucher,
             documents.Member,
@@ -172,14 +172,14 @@ CHANNELS: Mapping[str, Channel] = {
     "wanted": Channel(
         by="hub",
         to=("device",),
-        text="What a restored hub asks a device for; empty for nothing.",
+        text="Documents that a restored hub requests from a device; may be empty.",
         says=Question,
         is_retained=True,
     ),
     "documents": Channel(
         by="device",
         to=("hub",),
-        text="What the hub asked this device for.",
+        text="The documents that the hub requested from this device.",
         says=_bundle(*kinds.KEPT),
     ),
     "secrets": Channel(
@@ -192,8 +192,8 @@ CHANNELS: Mapping[str, Channel] = {
     "report": Channel(
         by="device",
         to=("hub",),
-        text="What a device is, runs and holds.",
-        says=_named(documents.Report),
+        text="A device's report: its facts, replicas and documents.",
+        says=_schema_ref(documents.Report),
         is_retained=True,
     ),
     "status": Channel(
@@ -206,51 +206,51 @@ CHANNELS: Mapping[str, Channel] = {
     "event": Channel(
         by="device",
         to=("hub",),
-        text="What a device decided, refused or noticed.",
+        text="A device's events.",
         says=DeviceEvent,
     ),
     "telemetry_system": Channel(
         by="device",
         to=("hub", "dashboard"),
-        text="What a device measures of itself.",
-        says=_figures("device"),
+        text="A device's system metrics.",
+        says=_metrics_schema("device"),
     ),
     "telemetry_workload": Channel(
         by="device",
         to=("hub", "dashboard"),
-        text="What a device measures of a workload, and what that publishes.",
-        says=_figures("workload"),
+        text="A workload's resource metrics and custom metrics.",
+        says=_metrics_schema("workload"),
     ),
     "telemetry_past": Channel(
         by="device",
         to=("hub", "dashboard"),
-        text="What a device measured while the hub was away.",
-        says=_figures(
+        text="Metrics that a device buffered while the hub was unreachable.",
+        says=_metrics_schema(
             "device",
             "workload",
-            at=Annotated[int, Meta(description="its end, in seconds since 1970")],
-            for_s=Annotated[int, Meta(description="how long it lasted; in seconds")],
-            of=Annotated[str, Meta(description="deployment/workload, if of one")],
+            at=Annotated[int, Meta(description="end of the window, in Unix time")],
+            for_s=Annotated[int, Meta(description="length of the window; in seconds")],
+            of=Annotated[str, Meta(description="deployment/workload, if any")],
         ),
     ),
     "alert": Channel(
         by="hub",
         to=("dashboard",),
-        text="Something that is wrong, or was; empty an hour after its end.",
+        text="An active or ended alert; cleared an hour after it ends.",
         says=AlertRow,
         is_retained=True,
     ),
     "versions": Channel(
         by="hub",
         to=("dashboard",),
-        text="Which edge-node a device runs, while Home Assistant is let in.",
+        text="A device's edge-node version, while Home Assistant is enabled.",
         says=Versions,
         is_retained=True,
     ),
     "home_assistant": Channel(
         by="hub",
         to=("dashboard",),
-        text="How Home Assistant shows a device, while it is let in.",
+        text="A device's Home Assistant discovery message, while that is enabled.",
         says={
             "type": "object",
             "description": "Home Assistant's device discovery payload",
@@ -273,16 +273,16 @@ CHANNELS: Mapping[str, Channel] = {
     "call": Channel(
         by="hub",
         to=("device",),
-        text="What operators say to a device: logs, exec, cp, port-forward, restart.",
+        text="Remote calls to a device: logs, exec, cp, port-forward, restart.",
         says=FRAME,
         content=BINARY,
     ),
     "answer": Channel(
         by="device",
         to=("hub",),
-        text="What a device answers operators.",
+        text="A device's replies to remote calls.",
         says=FRAME,
         content=BINARY,
     ),
 }
-"""Name of the function in `edge.topics` → what is said there."""
+"""Name of the function in `edge.topics` → description of that topic."""

@@ -1,7 +1,7 @@
-"""An example of what is said at each MQTT topic, for `hub.integrations.asyncapi`.
+"""An example message for each MQTT topic, for `hub.integrations.asyncapi`.
 
-Where there is code that writes such messages, it writes these. Signatures are zeros: no
-key is behind them.
+The real encoders produce them where one exists. Signatures are zeros, not made by a
+key.
 """
 
 from collections.abc import Mapping
@@ -38,7 +38,7 @@ WEB = ReplicaPlace(slot="web/proxy.1", deployment="web", workload="proxy", versi
 ALERT = AlertRow(
     id=f"device-gone-{AT:.0f}",
     kind="device-gone",
-    text="till-7 is not heard of, and nobody else runs what it had",
+    text="till-7 is unreachable, and no other device runs web/proxy.1",
     advice="edgectl describe node till-7",
     began_at=AT,
     subjects=(NODE,),
@@ -130,7 +130,7 @@ def _plain() -> Mapping[str, bytes]:
                 at=AT,
                 kind="dead",
                 subject="till-8",
-                text="till-8 is gone: nobody hears it",
+                text="till-8 is gone: no neighbour can reach it",
                 dead_after=9.5,
             )
         ),

@@ -1,7 +1,7 @@
-"""Prometheus' text format: every sample of a metric stands together, under its type.
+"""Writes the Prometheus text exposition format, with samples grouped by metric.
 
-Which names there are is decided here and by `edge.telemetry.keys`, never by a device:
-what it says only ever becomes the value of a label, escaped.
+Metric names come from the hub and `edge.telemetry.keys`, never from a device. Text from
+a device only ever appears as an escaped label value.
 """
 
 from collections.abc import Iterator, Mapping
@@ -16,7 +16,7 @@ ESCAPED = str.maketrans({"\\": r"\\", '"': r"\"", "\n": r"\n"})
 
 
 class Metric(Struct, frozen=True, kw_only=True):
-    """One name and what it means."""
+    """A Prometheus metric's name, help text and type."""
 
     name: str
     text: str
@@ -24,7 +24,7 @@ class Metric(Struct, frozen=True, kw_only=True):
 
 
 class Exposition(Struct):
-    """Samples, in the order of their metrics."""
+    """The samples of one scrape, grouped by metric."""
 
     metrics: dict[str, Metric] = {}
     lines: dict[str, list[str]] = {}
@@ -32,13 +32,13 @@ class Exposition(Struct):
     def add(self, metric: Metric, value: float, labels: Mapping[str, str]) -> None:
         """Add one sample."""
         self.metrics.setdefault(metric.name, metric)
-        said = ",".join(f'{name}="{_escaped(text)}"' for name, text in labels.items())
-        braces = f"{{{said}}}" if said else ""
+        pairs = ",".join(f'{name}="{_escaped(text)}"' for name, text in labels.items())
+        braces = f"{{{pairs}}}" if pairs else ""
         line = f"{metric.name}{braces} {value:.15g}\n"
         self.lines.setdefault(metric.name, []).append(line)
 
     def text(self) -> Iterator[str]:
-        """Yield the metrics, each with its samples."""
+        """Yield each metric's HELP and TYPE lines, followed by its samples."""
         for name, metric in sorted(self.metrics.items()):
             help_text = metric.text.replace("\\", r"\\").replace("\n", r"\n")
             yield f"# HELP {name} {help_text}\n# TYPE {name} {metric.kind}\n"

@@ -1,11 +1,11 @@
-"""Home Assistant's discovery: one device there for each of ours, to look at only.
+"""Home Assistant MQTT discovery: each fleet device appears as a read-only device.
 
-The broker keeps a message for each device that names its sensors and where their values
-are; those are the topics that everybody reads. There is no command topic among them:
-nothing in Home Assistant changes the fleet.
+The broker retains one message per device that lists its sensors and their state topics,
+which are the ordinary telemetry topics. There is no command topic, so Home Assistant
+cannot change the fleet.
 
-Home Assistant takes the templates in these messages for its own, so what a device says
-of itself never becomes part of one.
+Home Assistant executes the templates in these messages, so text from a device never
+becomes part of a template.
 """
 
 from collections.abc import Iterable, Iterator, Mapping
@@ -38,7 +38,7 @@ NAMES: Mapping[str, str] = {
     "net_tx_bytes": "Sent",
     "disk_written_bytes": "Written to disk",
 }
-"""What a person reads beside the value; a figure without a name here has its key."""
+"""Metric key → sensor name. A metric that is not listed is shown by its key."""
 SHOWN: Mapping[str, tuple[str, Object]] = {
     "%": ("", {"unit_of_measurement": "%", "suggested_display_precision": 1}),
     "°C": ("", {"unit_of_measurement": "°C", "device_class": "temperature"}),
@@ -60,51 +60,55 @@ SHOWN: Mapping[str, tuple[str, Object]] = {
         },
     ),
 }
-"""By a figure's unit or key: what becomes of its value, and how that is shown.
+"""Metric unit or key → the conversion of its value and its display options.
 
-Left alone, Home Assistant shows numbers as they come: 270,553,174,016 B."""
+Without them, Home Assistant shows raw numbers such as 270,553,174,016 B.
+"""
 
 
 def is_known(ledger: Ledger) -> bool:
-    """Return whether Home Assistant was ever let in: something may be left there."""
+    """Return whether the integration was ever on, so retained messages may exist."""
     return any(each.kind == KIND for each in ledger.integrations.values())
 
 
 def wanted(
-    ledger: Ledger, standing: Standing, figures: Iterable[str], release: str
+    ledger: Ledger, device: Standing, metric_keys: Iterable[str], release: str
 ) -> tuple[Wanted, ...]:
-    """Return what the broker should keep for Home Assistant of a device.
+    """Return the messages that the broker should retain for a device.
 
-    ``figures`` are those that the device measures, ``release`` is the hub's own.
+    ``metric_keys`` are the metrics that the device reports; ``release`` is the hub's
+    version.
     """
-    fleet, node = FleetName(ledger.fleet), standing.name
-    places = (topics.home_assistant(fleet, node), topics.versions(fleet, node))
+    fleet, node = FleetName(ledger.fleet), device.name
+    topic_names = (topics.home_assistant(fleet, node), topics.versions(fleet, node))
     is_on = any(
         each.kind == KIND and each.is_on for each in ledger.integrations.values()
     )
-    if not is_on or standing.is_revoked:
-        return tuple(Wanted(topic=each) for each in places)
-    said = (
-        discovery(fleet, standing, figures, release),
-        Versions(installed_version=standing.release or None, latest_version=release),
+    if not is_on or device.is_revoked:
+        return tuple(Wanted(topic=each) for each in topic_names)
+    payloads = (
+        discovery(fleet, device, metric_keys, release),
+        Versions(installed_version=device.release or None, latest_version=release),
     )
     return tuple(
         Wanted(topic=topic, text=msgspec.json.encode(text))
-        for topic, text in zip(places, said, strict=True)
+        for topic, text in zip(topic_names, payloads, strict=True)
     )
 
 
 def discovery(
-    fleet: FleetName, standing: Standing, figures: Iterable[str], release: str
+    fleet: FleetName, device: Standing, metric_keys: Iterable[str], release: str
 ) -> Object:
-    """Return what Home Assistant is told of a device: its sensors, and where they are.
+    """Return a device's discovery payload: its sensors and their state topics.
 
     https://www.home-assistant.io/integrations/mqtt/#device-discovery-payload
     """
-    node = standing.name
-    found = {"update": _update(fleet, node)}
-    found |= {key: _sensor(fleet, node, KEYS[key]) for key in _known(figures)}
-    for name, component in found.items():
+    node = device.name
+    components = {"update": _update(fleet, node)}
+    components |= {
+        key: _sensor(fleet, node, KEYS[key]) for key in _device_metrics(metric_keys)
+    }
+    for name, component in components.items():
         component["unique_id"] = f"tutti_{fleet}_{node}_{name}"
     return {
         "device": {
@@ -112,24 +116,24 @@ def discovery(
             "name": node,
             "manufacturer": "Tutti",
             "model": f"device of fleet {fleet}",
-            "suggested_area": standing.site,
-            "sw_version": standing.release,
+            "suggested_area": device.site,
+            "sw_version": device.release,
         },
         "origin": {"name": "Tutti", "sw_version": release},
         "availability_topic": topics.status(fleet, node),
         "availability_template": "{{ value_json.state }}",
-        "components": found,
+        "components": components,
     }
 
 
-def _known(figures: Iterable[str]) -> Iterator[str]:
-    """Yield the device's own figures, in the order of the table."""
-    said = frozenset(figures)
-    return (key for key, row in KEYS.items() if key in said and "device" in row.of)
+def _device_metrics(metric_keys: Iterable[str]) -> Iterator[str]:
+    """Yield the device-level metric keys, in the order of the metric table."""
+    reported = frozenset(metric_keys)
+    return (key for key, row in KEYS.items() if key in reported and "device" in row.of)
 
 
 def _update(fleet: FleetName, node: NodeName) -> Object:
-    """Without a command topic it shows that there is a release, and no button."""
+    """Return an update entity. Without a command topic it has no install button."""
     return {
         "platform": "update",
         "name": "edge-node",
@@ -138,15 +142,15 @@ def _update(fleet: FleetName, node: NodeName) -> Object:
 
 
 def _sensor(fleet: FleetName, node: NodeName, key: Key) -> Object:
-    """A figure that one message lacks keeps its value: empty text changes nothing."""
-    change, shown = SHOWN.get(key.name) or SHOWN.get(key.unit, ("", {}))
-    said = f"value_json.{key.name}"
+    """Return a sensor. If a message lacks the metric, it keeps its last value."""
+    scale, options = SHOWN.get(key.name) or SHOWN.get(key.unit, ("", {}))
+    value = f"value_json.{key.name}"
     return {
         "platform": "sensor",
         "name": NAMES.get(key.name, key.name),
         "state_topic": topics.telemetry_system(fleet, node),
-        "value_template": f"{{{{ {said}{change} if {said} is defined else '' }}}}",
+        "value_template": f"{{{{ {value}{scale} if {value} is defined else '' }}}}",
         "state_class": "total_increasing" if key.kind == "counter" else "measurement",
         "entity_category": "diagnostic",
-        **shown,
+        **options,
     }

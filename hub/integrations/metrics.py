@@ -1,7 +1,7 @@
-"""The fleet as Prometheus sees it: devices, what they measure, deployments, the hub.
+"""Prometheus metrics for devices, workloads, jobs, deployments and the hub.
 
-Names follow Prometheus' rules: base units, and ``_total`` for what only grows. What a
-workload publishes itself is one metric with the label ``name``.
+Names follow the Prometheus conventions: base units, and ``_total`` for counters. All
+custom metrics of workloads share one metric with the label ``name``.
 """
 
 from collections.abc import Iterable, Mapping
@@ -21,123 +21,131 @@ UNITS: Mapping[str, tuple[str, str, float]] = {
     "seconds": ("_s", "_seconds", 1.0),
     "milliseconds": ("_ms", "_seconds", 0.001),
 }
-"""Unit → how keys end in it, how metrics do, and what makes one of the other."""
+"""Unit → suffix of the metric key, Prometheus suffix, and conversion factor."""
 PUBLISHED = Metric(
-    name="tutti_workload_published", text="what a workload published by that name"
+    name="tutti_workload_published", text="custom metric published by a workload"
 )
-UP = Metric(name="tutti_node_up", text="whether the hub hears the device")
+UP = Metric(name="tutti_node_up", text="whether the device reports to the hub")
 INFO = Metric(name="tutti_node_info", text="state and release of a device, always 1")
 SEEN = Metric(
-    name="tutti_node_last_seen_timestamp_seconds", text="when the hub heard it last"
+    name="tutti_node_last_seen_timestamp_seconds", text="when the device last reported"
 )
 ENDS = Metric(
     name="tutti_node_certificate_expiry_timestamp_seconds",
-    text="when the newest certificate of a device ends",
+    text="when the newest certificate of a device expires",
 )
 EXPECTED = Metric(
-    name="tutti_deployment_replicas_expected", text="replicas that have a place"
+    name="tutti_deployment_replicas_expected", text="replicas assigned to a device"
 )
 HEALTHY = Metric(
-    name="tutti_deployment_replicas_healthy", text="replicas healthy at this version"
+    name="tutti_deployment_replicas_healthy", text="replicas healthy at this revision"
 )
 UNPLACED = Metric(
-    name="tutti_deployment_replicas_unplaced", text="replicas without a place"
+    name="tutti_deployment_replicas_unplaced", text="unschedulable replicas"
 )
-RUNNING = Metric(name="tutti_job_running", text="whether a job runs at this moment")
+RUNNING = Metric(name="tutti_job_running", text="whether the job is running")
 NEXT = Metric(name="tutti_job_next_run_timestamp_seconds", text="when it is due next")
 LAST = Metric(name="tutti_job_last_run_timestamp_seconds", text="when a run ended last")
-TOOK = Metric(name="tutti_job_last_run_duration_seconds", text="of its last attempt")
-FAILED = Metric(name="tutti_job_last_run_failed", text="whether it failed for good")
+TOOK = Metric(
+    name="tutti_job_last_run_duration_seconds", text="duration of the last attempt"
+)
+FAILED = Metric(
+    name="tutti_job_last_run_failed", text="whether the last run failed all attempts"
+)
 SUCCESS = Metric(
     name="tutti_job_last_success_timestamp_seconds",
-    text="when a run last ended with 0 on this device, 0 for never",
+    text="when a run last succeeded on this device, 0 for never",
 )
 HUB = Metric(name="tutti_hub_info", text="release of the hub, always 1")
 REFUSED = Metric(
     name="tutti_hub_refused_total",
-    text="what the hub refused since it started, by reason",
+    text="rejections since the hub started, by reason",
     kind="counter",
 )
 
 
 def node(
-    found: Exposition, row: NodeRow, latest: Mapping[str, float], ends_at: float
+    out: Exposition, row: NodeRow, latest: Mapping[str, float], expires_at: float
 ) -> None:
-    """Add a device: how it stands, and its latest figures while it is heard.
+    """Add a device's status, and its latest metrics while it is online.
 
-    A silent device has no figures: the last ones would look like those of now.
+    An offline device exports no metrics, because stale values would look current.
     """
     labels = {"node": row.name, "site": row.site}
-    found.add(UP, float(row.reporting), labels)
-    found.add(INFO, 1, {**labels, "state": row.state, "version": row.version})
+    out.add(UP, float(row.reporting), labels)
+    out.add(INFO, 1, {**labels, "state": row.state, "version": row.version})
     if row.last_seen:
-        found.add(SEEN, row.last_seen, labels)
-    if ends_at:
-        found.add(ENDS, ends_at, labels)
+        out.add(SEEN, row.last_seen, labels)
+    if expires_at:
+        out.add(ENDS, expires_at, labels)
     if row.reporting:
         for key, value in latest.items():
-            _figure(found, key, value, labels)
+            _add_sample(out, key, value, labels)
 
 
-def jobs(found: Exposition, row: NodeRow, replicas: Iterable[ReplicaStatus]) -> None:
-    """Add the jobs of a device.
+def jobs(out: Exposition, row: NodeRow, replicas: Iterable[ReplicaStatus]) -> None:
+    """Add the job metrics of a device.
 
-    What is past stays while it is silent: an alert on an old backup has to fire then.
+    Past results stay while it is offline, so that an alert on an old backup can fire.
     """
-    for each in {each.slot: each for each in replicas}.values():
-        if (job := each.job) is None:
+    for replica in {replica.slot: replica for replica in replicas}.values():
+        if (job := replica.job) is None:
             continue
-        labels = {"deployment": each.deployment, "workload": each.workload}
-        labels |= {"replica": replica_of(each.slot), "node": row.name, "site": row.site}
-        found.add(SUCCESS, job.done_at, labels)
+        labels = {"deployment": replica.deployment, "workload": replica.workload}
+        labels |= {
+            "replica": replica_of(replica.slot),
+            "node": row.name,
+            "site": row.site,
+        }
+        out.add(SUCCESS, job.done_at, labels)
         if job.ended_at:
-            found.add(LAST, job.ended_at, labels)
-            found.add(TOOK, job.took, labels)
-            found.add(FAILED, float(job.outcome != "done"), labels)
+            out.add(LAST, job.ended_at, labels)
+            out.add(TOOK, job.took, labels)
+            out.add(FAILED, float(job.outcome != "done"), labels)
         if row.reporting:
-            found.add(RUNNING, float(each.state == "running"), labels)
+            out.add(RUNNING, float(replica.state == "running"), labels)
             if job.next_at:
-                found.add(NEXT, job.next_at, labels)
+                out.add(NEXT, job.next_at, labels)
 
 
-def deployments(found: Exposition, rows: Iterable[DeploymentRow]) -> None:
-    """Add how many replicas each deployment should have, and has."""
+def deployments(out: Exposition, rows: Iterable[DeploymentRow]) -> None:
+    """Add each deployment's expected, healthy and unschedulable replicas."""
     for row in rows:
         labels = {"deployment": row.name}
-        found.add(EXPECTED, row.expected, labels)
-        found.add(HEALTHY, row.healthy, labels)
-        found.add(UNPLACED, row.unplaced, labels)
+        out.add(EXPECTED, row.expected, labels)
+        out.add(HEALTHY, row.healthy, labels)
+        out.add(UNPLACED, row.unplaced, labels)
 
 
-def hub(found: Exposition, version: str, refused: Mapping[str, int]) -> None:
-    """Add the hub itself."""
-    found.add(HUB, 1, {"version": version})
+def hub(out: Exposition, version: str, refused: Mapping[str, int]) -> None:
+    """Add the hub's version and rejection counters."""
+    out.add(HUB, 1, {"version": version})
     for reason, count in sorted(refused.items()):
-        found.add(REFUSED, count, {"reason": reason})
+        out.add(REFUSED, count, {"reason": reason})
 
 
-def _figure(
-    found: Exposition, said: str, value: float, labels: Mapping[str, str]
+def _add_sample(
+    out: Exposition, full_key: str, value: float, labels: Mapping[str, str]
 ) -> None:
-    workload, _, key = said.rpartition("/")
+    workload, _, key = full_key.rpartition("/")
     if workload:
         deployment, _, name = workload.partition("/")
         labels = {"deployment": deployment, "workload": name, **labels}
     if key in KEYS:
         metric, factor = _metric(KEYS[key], "workload" if workload else "node")
-        found.add(metric, value * factor, labels)
+        out.add(metric, value * factor, labels)
     elif workload and keys.is_key(key):
-        found.add(PUBLISHED, value, {"name": key.removeprefix(APP), **labels})
+        out.add(PUBLISHED, value, {"name": key.removeprefix(APP), **labels})
 
 
 @cache
 def _metric(key: Key, subject: str) -> tuple[Metric, float]:
-    """Return the metric of a row of the table, and what its values are multiplied by.
+    """Return the Prometheus metric for a key, and the factor for its values.
 
-    How long something runs is a counter to us, and a gauge to Prometheus as everywhere.
+    Uptime is a counter in Tutti, but by convention a gauge in Prometheus.
     """
-    ours, theirs, factor = UNITS.get(key.unit, ("", "", 1.0))
+    key_suffix, suffix, factor = UNITS.get(key.unit, ("", "", 1.0))
     is_counter = key.kind == "counter" and key.unit != "seconds"
-    name = key.name.removesuffix(ours) + theirs + ("_total" if is_counter else "")
+    name = key.name.removesuffix(key_suffix) + suffix + ("_total" if is_counter else "")
     kind: Kind = "counter" if is_counter else "gauge"
     return Metric(name=f"tutti_{subject}_{name}", text=key.text, kind=kind), factor

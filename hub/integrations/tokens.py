@@ -1,7 +1,8 @@
-"""Who may read the fleet's metrics: whoever shows a token that an operator gave out.
+"""Checks the bearer tokens that give integrations access to the fleet's metrics.
 
-The hub knows its digest alone. It holds until an operator switches the integration off,
-the operator who gave it is removed or gets a scope, or a restore revokes it.
+The hub stores only a token's digest. A token is valid until the integration is
+disabled, the operator who issued it is removed or gets a scope, or a restore revokes
+it.
 """
 
 import hashlib
@@ -13,14 +14,20 @@ from hub.keys import readers
 
 
 def reader(token: str, ledger: Ledger, revoked: str = "") -> str:
-    """Return the integration whose token this is, "" for nobody's.
+    """Return the name of the integration that has this token, or "".
 
     ``revoked`` holds the digests that a restore revoked, separated by spaces.
     """
-    shown = f"sha256:{hashlib.sha256(token.encode()).hexdigest()}"
-    for name, each in sorted(ledger.integrations.items()):
-        is_its = bool(each.token) and hmac.compare_digest(each.token, shown)
-        if is_its and each.is_on and not _is_revoked(each, ledger, revoked):
+    digest = f"sha256:{hashlib.sha256(token.encode()).hexdigest()}"
+    for name, integration in sorted(ledger.integrations.items()):
+        matches = bool(integration.token) and hmac.compare_digest(
+            integration.token, digest
+        )
+        if (
+            matches
+            and integration.is_on
+            and not _is_revoked(integration, ledger, revoked)
+        ):
             return name
     return ""
 
