@@ -1,1 +1,1 @@
-"""Open this to change what the hub keeps of what devices measure, and for how long."""
+"""The hub's 24-hour history of device metrics, in memory and on disk."""

@@ -1,7 +1,7 @@
-"""An hour of one device's figures, five minutes a point: open, or packed for keeping.
+"""A block: one hour of a device's metrics at five-minute resolution.
 
-Open it is an array for each key, with four numbers a point. Packed it takes about a
-tenth of that: most figures of most devices hardly move.
+An open block has an array per metric, with four numbers per point. A compressed block
+takes about a tenth of that, because most metrics hardly change.
 """
 
 import struct
@@ -15,46 +15,47 @@ from edge.api.telemetry import Point
 from edge.telemetry.stretches import Span
 
 POINT_FOR = 300.0
-"""Seconds of a point."""
 BLOCK_FOR = 3600
-"""Seconds of a block."""
 PACKED_MAX = 1024 * 1024
-"""Bytes of a block when it is open again; a device has `hub.telemetry.history`'s
-``KEYS_MAX`` figures, which are a tenth of it."""
+"""Bytes of a decompressed block.
+
+A device with the most metrics allowed (`hub.telemetry.history.KEYS_MAX`) needs a tenth
+of this.
+"""
 WIDTH = 4  # at, low, last, high
 Rows = dict[str, "array[float]"]
 UNREADABLE = (msgspec.MsgspecError, zlib.error, struct.error, ValueError)
 
 
 def number(at: float) -> int:
-    """Return which block a moment belongs to."""
+    """Return the index of the block that contains a time."""
     return int(at // BLOCK_FOR)
 
 
 def add(rows: Rows, key: str, at: float, span: Span) -> None:
-    """Take in a series of an open block; a late one goes where it belongs."""
+    """Add a value to an open block; a late one is inserted in time order."""
     row = rows.setdefault(key, array("d"))
     begins_at = at // POINT_FOR * POINT_FOR
-    place = len(row)
-    while place and row[place - WIDTH] > begins_at:
-        place -= WIDTH
-    if place and row[place - WIDTH] == begins_at:
-        _, low, _, high = row[place - WIDTH : place]
-        found = (begins_at, min(low, span.low), span.last, max(high, span.high))
-        row[place - WIDTH : place] = array("d", found)
+    index = len(row)
+    while index and row[index - WIDTH] > begins_at:
+        index -= WIDTH
+    if index and row[index - WIDTH] == begins_at:
+        _, low, _, high = row[index - WIDTH : index]
+        merged = (begins_at, min(low, span.low), span.last, max(high, span.high))
+        row[index - WIDTH : index] = array("d", merged)
     else:
-        row[place:place] = array("d", (begins_at, *span))
+        row[index:index] = array("d", (begins_at, *span))
 
 
 def points(row: "array[float]") -> Iterator[Point]:
-    """Yield the points of one key, oldest first."""
-    for place in range(0, len(row), WIDTH):
-        at, low, last, high = row[place : place + WIDTH]
+    """Yield the points of one metric, oldest first."""
+    for index in range(0, len(row), WIDTH):
+        at, low, last, high = row[index : index + WIDTH]
         yield Point(at=at, low=low, last=last, high=high)
 
 
 def pack(rows: Rows) -> bytes:
-    """Return an open block as it is kept."""
+    """Compress an open block for storage."""
     columns = {
         key: b"".join(row[column::WIDTH].tobytes() for column in range(WIDTH))
         for key, row in rows.items()
@@ -63,12 +64,12 @@ def pack(rows: Rows) -> bytes:
 
 
 def unpack(data: bytes) -> Rows:
-    """Return the block that was packed; raise `ValueError` for anything else."""
+    """Decompress a block; raise `ValueError` if it is invalid."""
     try:
-        whole = zlib.decompressobj()
-        body = whole.decompress(data, PACKED_MAX)
-        if not whole.eof:
-            raise ValueError("it is cut off, or too large")
+        decompressor = zlib.decompressobj()
+        body = decompressor.decompress(data, PACKED_MAX)
+        if not decompressor.eof:
+            raise ValueError("it is truncated or too large")
         columns = msgspec.msgpack.decode(body, type=dict[str, bytes])
         return {key: _row(column) for key, column in columns.items()}
     except UNREADABLE as error:
@@ -76,13 +77,13 @@ def unpack(data: bytes) -> Rows:
 
 
 def _row(column: bytes) -> "array[float]":
-    """Return points one after the other from four columns."""
-    found = array("d")
-    found.frombytes(column)
-    count, odd = divmod(len(found), WIDTH)
+    """Interleave four stored columns into consecutive points."""
+    values = array("d")
+    values.frombytes(column)
+    count, odd = divmod(len(values), WIDTH)
     if odd:
         raise ValueError("half a point is missing")
     row = array("d", bytes(len(column)))
-    for each in range(WIDTH):
-        row[each::WIDTH] = found[each * count : (each + 1) * count]
+    for offset in range(WIDTH):
+        row[offset::WIDTH] = values[offset * count : (offset + 1) * count]
     return row

@@ -1,9 +1,8 @@
-"""What a device costs: bytes over its network, and bytes that wear out its flash.
+"""The running cost of a device: network traffic and bytes written to flash.
 
-Devices count both since they started; a day of it is what their counters grew by. What
-the hub and a device say to each other is counted here, by feature, since the hub
-started. Sizes are those on the wire: a message is encrypted, acknowledged, and carried
-by TCP.
+Devices count both since boot; a day's cost is the increase of those counters. Traffic
+between hub and device is also counted here, by feature, since the hub started. Sizes
+are on-the-wire estimates that include TLS, TCP and the acknowledgement.
 """
 
 from collections import Counter
@@ -16,7 +15,7 @@ from edge.api.telemetry import Point
 from hub.telemetry.history import History
 
 MESSAGE = 200
-"""Bytes around a message and its acknowledgement, measured for messages of QoS 1."""
+"""Bytes of overhead per message, with its acknowledgement; measured at QoS 1."""
 RECEIVED, SENT, WRITTEN = "net_rx_bytes", "net_tx_bytes", "disk_written_bytes"
 COUNTERS = (RECEIVED, SENT, WRITTEN)
 FEATURES: Mapping[str, str] = {
@@ -30,36 +29,36 @@ FEATURES: Mapping[str, str] = {
     "wanted": "documents",
     "secrets": "secrets",
 }
-"""First word of a topic behind the device's name → what people call it."""
+"""Topic segment after the device's name → the feature that it is counted for."""
 
 
 class Traffic(Struct, kw_only=True):
-    """What was said over the broker, by device and feature."""
+    """Bytes exchanged over the broker, by device and feature."""
 
     since: float
-    """When the hub began to count, seconds since the epoch."""
+    """When the hub started counting, in Unix time."""
     nodes: dict[str, Counter[str]] = {}
 
     def count(self, node: str, leaf: str, size: int) -> None:
-        """Add a message of so many bytes, topic included."""
+        """Count a message of ``size`` bytes, including its topic."""
         feature = FEATURES.get(leaf.partition("/")[0])
         if feature:
             self.nodes.setdefault(node, Counter())[feature] += size + MESSAGE
 
 
 def grown(points: Iterable[Point]) -> float:
-    """Return by how much a counter grew; it begins again at 0 when a device starts."""
+    """Return a counter's total increase, allowing for resets when a device boots."""
     total, before = 0.0, None
     for point in points:
         if before is not None:
-            is_new = point.last < before
-            total += point.last if is_new else point.last - before
+            was_reset = point.last < before
+            total += point.last if was_reset else point.last - before
         before = point.last
     return total
 
 
 def row(history: History, traffic: Traffic, node: str, site: str) -> CostRow:
-    """Return what a device cost in the last day, or since it is heard."""
+    """Return a device's cost over the last day, or since its first metrics."""
     latest = history.latest(node)
     keys = [key for key in latest if key.rpartition("/")[2] in COUNTERS]
     day = history.day(node, keys)

@@ -1,9 +1,9 @@
-"""A day of what every device measured.
+"""The last 24 hours of every device's metrics.
 
-Five minutes are one point (`hub.telemetry.block`). The hour that goes on is open, those
-before it are packed: a device with 22 figures takes 50 kB at most. Once written, they
-are read from the disk when somebody asks (`hub.telemetry.keeping`). What comes late, as
-from a device that was offline, is put where it belongs.
+One point covers five minutes (`hub.telemetry.block`). The current hour is uncompressed
+and earlier hours are compressed: a device with 22 metrics takes at most 50 kB. Once
+saved, hours are read from disk on demand (`hub.telemetry.storage`). Late data, such as
+from a device that was offline, is inserted in time order.
 """
 
 import sys
@@ -22,94 +22,95 @@ __all__ = ["History", "Point"]
 
 KEPT_FOR = 24 * 3600.0
 TRAFFIC = ("net_rx_bytes", "net_tx_bytes")
-"""Counters of a device of which people ask how quickly they grow now."""
+"""The device counters for which a current rate is computed."""
 KEYS_MAX = 256
-"""Figures of one device: its own 30, and those of 20 workloads."""
+"""Metrics per device: its own 30, and those of 20 workloads."""
 Keys = Iterable[str]
 
 
-class _Counted(Struct, frozen=True):
-    """A counter when it was told last."""
+class _CounterSample(Struct, frozen=True):
+    """The last reported value of a counter."""
 
     at: float
     value: float
     speed: float | None = None
-    """By how much it grew in a second since it was told before."""
+    """Its increase per second since the previous report."""
 
 
 class _Device(Struct):
-    """What one device said."""
+    """The stored metrics of one device."""
 
     at: float = 0.0
-    """When it said something last, by the hub's clock."""
+    """Time of its newest metrics, by the hub's clock."""
     latest: dict[str, float] = {}
-    traffic: dict[str, _Counted] = {}
+    traffic: dict[str, _CounterSample] = {}
     open: dict[int, Rows] = {}
-    """By number of the hour."""
+    """Uncompressed blocks, by hour index."""
     packed: dict[int, SupportsBytes] = {}
 
 
 class History:
-    """What devices measured, by name of the device; ``now`` is epoch seconds."""
+    """Device metrics by device name; ``now`` is Unix time in seconds."""
 
     def __init__(self) -> None:
         self._devices: dict[str, _Device] = {}
         self.changed: set[int] = set()
-        """Hours that are not written as they are here."""
+        """Hours that have changed since they were last saved."""
 
-    def take(self, node: str, told: Told, now: float) -> int:
-        """Take in figures; return how many were too many for one device.
+    def take(self, node: str, message: Told, now: float) -> int:
+        """Store metrics; return how many were dropped because of the per-device limit.
 
-        A clock that is ahead of ours measures now; what is older than a day is too
-        late.
+        Timestamps in the future count as now. Data older than a day is ignored.
         """
-        front = f"{told.workload}/" if told.workload else ""
-        values = {front + key: span for key, span in told.stretch.series.items()}
-        measured_at = min(told.stretch.at, now)
+        prefix = f"{message.workload}/" if message.workload else ""
+        values = {prefix + key: span for key, span in message.stretch.series.items()}
+        measured_at = min(message.stretch.at, now)
         if measured_at <= now - KEPT_FOR:
             return 0
         device = self._devices.setdefault(node, _Device())
-        kept = {
+        accepted = {
             key: span
             for key, span in values.items()
             if key in device.latest or len(device.latest) < KEYS_MAX
         }
         hour = block.number(measured_at)
-        rows = self._opened(device, hour)
-        for key, span in kept.items():
+        rows = self._open_hour(device, hour)
+        for key, span in accepted.items():
             block.add(rows, key, measured_at, span)
         if measured_at >= device.at:
-            device.latest.update({key: span.last for key, span in kept.items()})
+            device.latest.update({key: span.last for key, span in accepted.items()})
             device.at = measured_at
             for key in TRAFFIC:
-                if counter := kept.get(key):
+                if counter := accepted.get(key):
                     before = device.traffic.get(key)
-                    device.traffic[key] = _counted(before, measured_at, counter.last)
+                    device.traffic[key] = _update_counter(
+                        before, measured_at, counter.last
+                    )
         self.changed.add(hour)
-        return len(values) - len(kept)
+        return len(values) - len(accepted)
 
     def latest(self, node: str) -> Mapping[str, float]:
-        """Return the newest value of each figure of a device."""
+        """Return the newest value of each metric of a device."""
         device = self._devices.get(node)
         return MappingProxyType(device.latest if device else {})
 
     def speeds(self, node: str) -> dict[str, float]:
-        """Return by how much a device's traffic grows in a second, as it said last."""
+        """Return a device's latest network traffic rates, in bytes per second."""
         device = self._devices.get(node) or _Device()
-        found = ((key, each.speed) for key, each in device.traffic.items())
-        return {key: speed for key, speed in found if speed is not None}
+        pairs = ((key, each.speed) for key, each in device.traffic.items())
+        return {key: speed for key, speed in pairs if speed is not None}
 
     def heard_at(self, node: str) -> float:
-        """Return when a device measured something last, 0 for never."""
+        """Return the time of a device's newest metrics, or 0 if there are none."""
         device = self._devices.get(node)
         return device.at if device else 0.0
 
     def series(self, node: str, key: str) -> tuple[Point, ...]:
-        """Return the last day of one figure, oldest first."""
+        """Return the last day of one metric, oldest first."""
         return self.day(node, (key,))[key]
 
     def day(self, node: str, keys: Keys) -> dict[str, tuple[Point, ...]]:
-        """Return the last day of some figures: cheaper than one after the other."""
+        """Return the last day of several metrics; cheaper than one call for each."""
         device = self._devices.get(node) or _Device()
         hours = [rows for _, rows in sorted(_hours(device))]
         since = device.at - KEPT_FOR
@@ -126,11 +127,11 @@ class History:
 
     @property
     def nodes(self) -> tuple[str, ...]:
-        """Return the devices that said something."""
+        """Return the names of the devices that have metrics."""
         return tuple(sorted(self._devices))
 
     def settle(self, node: str, now: float) -> None:
-        """Pack the hours of a device that are over, and drop those of yesterday."""
+        """Compress a device's finished hours and drop those older than a day."""
         device = self._devices.get(node)
         if device is None:
             return
@@ -143,23 +144,23 @@ class History:
             del self._devices[node]
 
     def block(self, node: str, hour: int) -> bytes:
-        """Return an hour of a device to be written down, b"" for none."""
+        """Return one compressed hour of a device for saving, or b"" if it has none."""
         device = self._devices.get(node) or _Device()
         rows = device.open.get(hour)
         return block.pack(rows) if rows else bytes(device.packed.get(hour, b""))
 
     def restore(self, node: str, hour: int, packed: SupportsBytes) -> None:
-        """Take in an hour that was written down; the newest one last."""
+        """Add a saved hour; restore the newest one last."""
         self._devices.setdefault(node, _Device()).packed[hour] = packed
 
     def shelve(self, node: str, hour: int, written: SupportsBytes) -> None:
-        """Let go of a packed hour that is on the disk, unless it changed since."""
+        """Replace an hour in memory by its copy on disk, unless it has changed."""
         device = self._devices.get(node)
         if device and hour in device.packed and hour not in self.changed:
             device.packed[hour] = written
 
     def recall(self) -> None:
-        """Know the latest figures again, by the newest hour of each device."""
+        """Rebuild each device's latest values from its newest hour."""
         for device in self._devices.values():
             rows = _rows(device.packed[max(device.packed)]) if device.packed else {}
             for key, row in rows.items():
@@ -168,31 +169,33 @@ class History:
                 device.at = max(device.at, last.at)
 
     @staticmethod
-    def _opened(device: _Device, hour: int) -> Rows:
+    def _open_hour(device: _Device, hour: int) -> Rows:
         if hour not in device.open:
-            for over in [each for each in device.open if each < hour]:
-                device.packed[over] = block.pack(device.open.pop(over))
+            for finished in [each for each in device.open if each < hour]:
+                device.packed[finished] = block.pack(device.open.pop(finished))
             device.open[hour] = _rows(device.packed.pop(hour, b""))
         return device.open[hour]
 
 
-def _counted(before: _Counted | None, at: float, value: float) -> _Counted:
-    """Return a counter as it is now; it begins again at 0 when a device starts."""
+def _update_counter(
+    before: _CounterSample | None, at: float, value: float
+) -> _CounterSample:
+    """Return a counter's new value and rate, allowing for a reset at boot."""
     if before is None or at <= before.at:
-        return before or _Counted(at, value)
-    grown = value - before.value if value >= before.value else value
-    return _Counted(at, value, grown / (at - before.at))
+        return before or _CounterSample(at, value)
+    increase = value - before.value if value >= before.value else value
+    return _CounterSample(at, value, increase / (at - before.at))
 
 
 def _hours(device: _Device) -> Iterator[tuple[int, Rows]]:
-    """Yield what is known of each hour."""
+    """Yield each hour's index and uncompressed block."""
     yield from device.open.items()
     for hour, packed in device.packed.items():
         yield hour, _rows(packed)
 
 
 def _rows(packed: SupportsBytes) -> Rows:
-    """Return an hour; a disk may have damaged it, and then it is an empty one."""
+    """Decompress an hour; one that is corrupt on disk counts as empty."""
     try:
         return block.unpack(data) if (data := bytes(packed)) else {}
     except ValueError:

@@ -1,8 +1,8 @@
-"""The history on disk: a file for each hour, so that a hub that starts anew has it.
+"""Saves the metrics history to disk, one file per hour, so it survives a restart.
 
-Written twice an hour and at the end: 75 MB a day for 1,000 devices, and for five less
-than half a megabyte. Losing these files loses charts and nothing else: no error of
-theirs stops the hub. Of an hour that is over, memory keeps only where it is.
+It is written twice an hour and at shutdown: 75 MB a day for 1,000 devices, and under
+half a megabyte for five. Losing these files loses only charts, so no error here stops
+the hub. For a finished hour, memory holds only its position in the file.
 """
 
 import asyncio
@@ -22,24 +22,24 @@ from hub.telemetry.history import KEPT_FOR, History
 FOLDER = "telemetry"
 SAVE_EVERY = 1800.0
 AT_ONCE = 20
-"""Devices packed before somebody else has a turn: 2 ms."""
+"""Devices compressed before yielding to the event loop: 2 ms."""
 FILE_MAX = 256 * 1024 * 1024
 Clock = Callable[[], float]
 Say = Callable[[str], None]
 
 
-class _Opened:
-    """A file as it was, whatever gets its name, while a part of it is known."""
+class _OpenFile:
+    """Keeps a file open while slices refer to it, even if its path is replaced."""
 
     def __init__(self, path: Path) -> None:
         self.descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
         weakref.finalize(self, os.close, self.descriptor)
 
 
-class _Part(msgspec.Struct, frozen=True, gc=False):
-    """Where one device's hour is."""
+class _FileSlice(msgspec.Struct, frozen=True, gc=False):
+    """The position of one device's hour in a file."""
 
-    file: _Opened
+    file: _OpenFile
     begin: int
     size: int
 
@@ -49,17 +49,17 @@ class _Part(msgspec.Struct, frozen=True, gc=False):
         return b""
 
 
-async def keep(history: History, state: Path, clock: Clock, say: Say) -> None:
-    """Write what is new now and then, and once more when cancelled."""
+async def keep(history: History, state: Path, clock: Clock, log: Say) -> None:
+    """Save changes at an interval, and once more when cancelled."""
     while True:
         try:
             await asyncio.sleep(SAVE_EVERY)
         finally:
-            await save(history, state, clock(), say)
+            await save(history, state, clock(), log)
 
 
-async def save(history: History, state: Path, now: float, say: Say) -> None:
-    """Write the hours that changed, and remove those of yesterday."""
+async def save(history: History, state: Path, now: float, log: Say) -> None:
+    """Write the hours that changed, and delete those older than a day."""
     for count, node in enumerate(history.nodes):
         history.settle(node, now)
         if count % AT_ONCE == 0:
@@ -74,11 +74,11 @@ async def save(history: History, state: Path, now: float, say: Say) -> None:
         for hour in sorted(history.changed):
             await _save_hour(history, hour, state / FOLDER / str(hour))
     except (StoreError, OSError) as error:
-        say(str(error))
+        log(str(error))
 
 
 async def _save_hour(history: History, hour: int, path: Path) -> None:
-    """One at a time: a device that was away for a day changes all of them."""
+    """Save one hour at a time: a device that was offline all day changes them all."""
     history.changed.discard(hour)
     blocks: dict[str, bytes] = {}
     try:
@@ -96,33 +96,33 @@ async def _save_hour(history: History, hour: int, path: Path) -> None:
         history.shelve(node, hour, part)
 
 
-def load(history: History, state: Path, now: float, say: Say) -> None:
-    """Read what was kept; what is damaged or of yesterday is passed over."""
+def load(history: History, state: Path, now: float, log: Say) -> None:
+    """Load the saved history, skipping corrupt and expired files."""
     for hour, path in _hours(state / FOLDER):
         if block.number(now - KEPT_FOR) <= hour <= block.number(now):
             try:
                 data = files.read(path, at_most=FILE_MAX) or b""
-                kept = msgspec.msgpack.decode(data, type=dict[str, bytes])
-                for node, part in _parts(path, data, kept):
+                blocks = msgspec.msgpack.decode(data, type=dict[str, bytes])
+                for node, part in _parts(path, data, blocks):
                     history.restore(node, hour, part)
             except (StoreError, OSError, msgspec.MsgspecError) as error:
-                say(f"charts miss an hour: cannot read {path}: {error}")
+                log(f"charts will miss an hour: cannot read {path}: {error}")
     history.recall()
 
 
 def _parts(
     path: Path, data: bytes, blocks: Mapping[str, bytes]
-) -> Iterator[tuple[str, _Part]]:
-    """Yield where each block is in a file that holds ``data``."""
-    file, end = _Opened(path), 0
+) -> Iterator[tuple[str, _FileSlice]]:
+    """Yield the position of each block in a file whose content is ``data``."""
+    file, end = _OpenFile(path), 0
     for node, packed in blocks.items():
         if (begin := data.find(packed, end)) >= 0:
             end = begin + len(packed)
-            yield node, _Part(file, begin, len(packed))
+            yield node, _FileSlice(file, begin, len(packed))
 
 
 def _hours(folder: Path) -> list[tuple[int, Path]]:
-    """Return the files there, oldest first; others are nobody's business."""
+    """Return the hour files, oldest first, ignoring any other files."""
     if not folder.is_dir():
         return []
     names = (each.name for each in folder.iterdir() if each.name.isdecimal())
