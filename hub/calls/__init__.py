@@ -1,4 +1,5 @@
-"""Open this to change how the hub carries calls between operators and devices.
+"""The hub's side of remote calls between operators and devices.
 
-It can read none of them (`edge.remote`); it knows who calls whom, and how much.
+Calls are end-to-end encrypted (`edge.remote`). The hub sees only the caller, the device
+and the amount of data.
 """

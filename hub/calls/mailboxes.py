@@ -1,8 +1,8 @@
-"""Where answers of devices wait until an operator's program fetches them.
+"""Buffers the replies of devices to remote calls until `edgectl` fetches them.
 
-Each call has a box. What was fetched stays in it until the next request says that it
-came, so a connection that breaks loses nothing. A box that is full is closed: who keeps
-to the credit of a call (`edge.remote.line`) never fills one.
+Each call has a mailbox. A fetched frame stays until the next request acknowledges it,
+so a broken connection loses nothing. A full mailbox is closed; a device that respects
+the call's flow control never fills one.
 """
 
 import asyncio
@@ -13,28 +13,30 @@ from edge.errors import RequestError
 from edge.remote import frames
 
 CALLS_MAX = 1024
-"""Calls at a time, of all operators; with full boxes they take 512 MiB, with those that
-somebody reads a few."""
+"""Concurrent calls of all operators.
+
+Full mailboxes take 512 MiB in total; ones that are being read take a few MiB.
+"""
 BOX_MAX = 512 * 1024
-"""Bytes in a box: more than a device may have on its way."""
+"""Bytes per mailbox: more than a device may have in flight."""
 FORGOTTEN_AFTER = 90.0
-"""Seconds after which nobody will come for a box; a request waits 60 at most."""
+"""Seconds without a fetch until a call is abandoned; a poll waits at most 60."""
 YOUNG = 3.0
-"""Seconds from a device's connection until it says that it is there, at most."""
+"""Maximum seconds between a device connecting and announcing that it is online."""
 TO_DEVICES_MAX = 64
 GONE, BUSY = 404, 503
 
 
 @dataclass(slots=True, kw_only=True)
 class Mailbox:
-    """What one device said in one call, and is not known to have arrived."""
+    """The unacknowledged reply frames of one call."""
 
     node: str
     opened_at: float
     asked_at: float
     waiting: deque[bytes] = field(default_factory=deque)
     last: int = 0
-    """The number of the newest frame."""
+    """The sequence number of the newest frame."""
     size: int = 0
     news: asyncio.Event = field(default_factory=asyncio.Event)
 
@@ -48,70 +50,72 @@ class Outgoing:
 
 
 class Mailboxes:
-    """All calls that pass through this hub."""
+    """The mailboxes of all remote calls that pass through this hub."""
 
     def __init__(self) -> None:
-        """Begin without any."""
         self.boxes: dict[bytes, Mailbox] = {}
         self.to_devices: asyncio.Queue[Outgoing] = asyncio.Queue(TO_DEVICES_MAX)
 
     def open(self, call: bytes, node: str, now: float) -> None:
-        """Make a box for a new call; raise `RequestError` if there are too many."""
-        old = [k for k, box in self.boxes.items() if _is_forgotten(box, now)]
-        for each in old:
-            self.close(each)
+        """Create a call's mailbox; raise `RequestError` if there are too many calls."""
+        abandoned = [
+            k for k, mailbox in self.boxes.items() if _is_abandoned(mailbox, now)
+        ]
+        for call_id in abandoned:
+            self.close(call_id)
         if len(self.boxes) >= CALLS_MAX:
-            problem = f"{CALLS_MAX} calls to devices are going on; try again later"
+            problem = f"{CALLS_MAX} remote calls are already open; try again later"
             raise RequestError(BUSY, "busy", problem)
         self.boxes.setdefault(call, Mailbox(node=node, opened_at=now, asked_at=now))
 
     def close(self, call: bytes) -> None:
-        """Forget a call, and wake whoever waits for it."""
-        box = self.boxes.pop(call, None)
-        if box is not None:
-            box.news.set()
+        """Remove a call's mailbox and wake any request that waits on it."""
+        mailbox = self.boxes.pop(call, None)
+        if mailbox is not None:
+            mailbox.news.set()
 
     def leave(self, node: str, now: float) -> None:
-        """Forget the calls of a device that went, or came back: something is lost.
+        """Close the calls of a device that disconnected or reconnected.
 
-        Not those that have just begun, perhaps on its new connection.
+        Frames may have been lost. Calls that have just started stay open, because they
+        may use the new connection.
         """
-        for call, box in list(self.boxes.items()):
-            if box.node == node and now - box.opened_at > YOUNG:
+        for call, mailbox in list(self.boxes.items()):
+            if mailbox.node == node and now - mailbox.opened_at > YOUNG:
                 self.close(call)
 
     def find(self, call: bytes, node: str) -> Mailbox:
-        """Return the box of a call; raise `RequestError` where there is none."""
-        box = self.boxes.get(call)
-        if box is None or box.node != node:
-            problem = "this call is over, or the hub was started again; call anew"
+        """Return a call's mailbox; raise `RequestError` if there is none."""
+        mailbox = self.boxes.get(call)
+        if mailbox is None or mailbox.node != node:
+            problem = "the call has ended or the hub has restarted; try again"
             raise RequestError(GONE, "no-call", problem)
-        return box
+        return mailbox
 
     def put(self, node: str, payload: bytes) -> bool:
-        """Keep what a device answered; return whether somebody waits for it."""
+        """Buffer a device's reply frame; return whether its call is still open."""
         call = payload[: frames.ID_BYTES]
-        box = self.boxes.get(call)
-        if box is None or box.node != node:
+        mailbox = self.boxes.get(call)
+        if mailbox is None or mailbox.node != node:
             return False
-        if box.size + len(payload) > BOX_MAX:
+        if mailbox.size + len(payload) > BOX_MAX:
             self.close(call)
             return False
-        box.waiting.append(payload)
-        box.last += 1
-        box.size += len(payload)
-        box.news.set()
+        mailbox.waiting.append(payload)
+        mailbox.last += 1
+        mailbox.size += len(payload)
+        mailbox.news.set()
         return True
 
-    def fetch(self, box: Mailbox, after: int, now: float) -> tuple[bytes, ...]:
-        """Return the frames after a number; those up to it have arrived."""
-        box.asked_at = now
-        while box.waiting and box.last - len(box.waiting) < after:
-            box.size -= len(box.waiting.popleft())
-        if not box.waiting:
-            box.news.clear()
-        return tuple(box.waiting)
+    def fetch(self, mailbox: Mailbox, after: int, now: float) -> tuple[bytes, ...]:
+        """Return the frames after ``after``, and discard the acknowledged ones."""
+        mailbox.asked_at = now
+        while mailbox.waiting and mailbox.last - len(mailbox.waiting) < after:
+            mailbox.size -= len(mailbox.waiting.popleft())
+        if not mailbox.waiting:
+            mailbox.news.clear()
+        return tuple(mailbox.waiting)
 
 
-def _is_forgotten(box: Mailbox, now: float) -> bool:
-    return not 0.0 <= now - box.asked_at < FORGOTTEN_AFTER
+def _is_abandoned(mailbox: Mailbox, now: float) -> bool:
+    return not 0.0 <= now - mailbox.asked_at < FORGOTTEN_AFTER

@@ -1,1 +1,1 @@
-"""Open this to change the CA, the hub's identity, and who may enrol."""
+"""The fleet's certificate authority, the hub's keys, enrolment and read access."""

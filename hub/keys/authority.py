@@ -1,17 +1,17 @@
-"""The fleet's certificate authority: who may speak TLS under which name.
+"""The fleet's certificate authority (CA): issues TLS certificates and the CRL.
 
-The only import of ``cryptography``. Everything is PEM bytes in and out; callers
-write the files. Rules:
+This is the only module that imports ``cryptography``. Inputs and outputs are PEM bytes;
+callers write the files.
 
 - The CA key is EC P-256; a device's key is the raw Ed25519 key of its member document.
-- A CN is the MQTT username and client id. `issue_client` gives only the names of
-  devices; the hub's and the dashboards' have functions and an alphabet of their own.
-- A client certificate cannot serve and a server certificate cannot log in (extended
-  key usage), so a stolen device never poses as the broker.
-- The CA and its revocation list begin at `EPOCH`, long ago, and end decades and years
-  ahead: a wrong clock must not lock a fleet out.
+- A CN is the MQTT username and client ID. `issue_client` issues only device names; the
+  hub and dashboards have their own functions and name spaces.
+- Extended key usage stops a client certificate from serving and a server certificate
+  from logging in, so a stolen device cannot impersonate the broker.
+- The CA and its revocation list are valid from `EPOCH`, far in the past, until decades
+  and years ahead, so that a wrong clock cannot lock a fleet out.
 
-Keys and serial numbers come from the system's generator; the time is an argument.
+Keys and serial numbers come from the system's random generator; time is an argument.
 """
 
 import ipaddress
@@ -32,12 +32,12 @@ from edge.trust.devices import VIEWER_PREFIX
 
 EPOCH = datetime(2020, 1, 1, tzinfo=UTC).timestamp()
 YEAR = 365.25 * 24 * 3600.0
-CA_FOR = 30 * YEAR  # outlives the devices; a new CA comes in a `trust` document
+CA_FOR = 30 * YEAR  # outlives devices; a `trust` document brings a new CA
 # An expired list refuses every device, so it is renewed daily and lasts for years.
 CRL_FOR = 10 * YEAR
-EVICTION_FOR = 300.0  # seconds; one connection is all it is for
+EVICTION_FOR = 300.0  # seconds; it is used for a single connection
 EVICTION_BACKDATED = 24 * 3600.0  # the broker's clock may be behind the hub's
-PROBE_PREFIX, PROBE_FOR = "probe.", 600.0  # no device has a dot in its name; seconds
+PROBE_PREFIX, PROBE_FOR = "probe.", 600.0  # no device name has a dot; seconds
 SECRET_BYTES = 32  # of a private key of curve P-256
 CLIENT, SERVER = ExtendedKeyUsageOID.CLIENT_AUTH, ExtendedKeyUsageOID.SERVER_AUTH
 
@@ -64,25 +64,25 @@ def generate_key() -> bytes:
 
 
 def secret(ca: Authority) -> bytes:
-    """Return the private number of the CA's key: all of it in 32 bytes."""
+    """Return the CA's private key as its 32-byte scalar."""
     number = ca.key.private_numbers().private_value
     return number.to_bytes(SECRET_BYTES)
 
 
 def key_of(secret: bytes) -> bytes:
-    """Return the PEM of the key with this private number; raise `ConfigError`."""
+    """Return the PEM key for a private scalar; raise `ConfigError` if invalid."""
     try:
         return _private_pem(
             ec.derive_private_key(int.from_bytes(secret), ec.SECP256R1())
         )
     except ValueError as error:
-        raise ConfigError("cannot use a CA's key: there is no such number") from error
+        raise ConfigError("cannot use the CA key: invalid P-256 scalar") from error
 
 
 def create(key_pem: bytes, fleet: str, now: float) -> bytes:
     """Return a self-signed CA certificate for a fleet."""
     key = _p256(key_pem)
-    subject = _common_name(f"Tutti CA {_checked(fleet, 'fleet')}")
+    subject = _common_name(f"Tutti CA {_valid_name(fleet, 'fleet')}")
     builder = _builder(subject, subject, key.public_key(), _ca_validity(now))
     constraints = x509.BasicConstraints(ca=True, path_length=0)
     return _pem(
@@ -94,7 +94,7 @@ def create(key_pem: bytes, fleet: str, now: float) -> bytes:
 
 
 def load(certificate_pem: bytes, key_pem: bytes) -> Authority:
-    """Return the CA kept in these files; raise `ConfigError` if they do not fit."""
+    """Load the CA; raise `ConfigError` if certificate and key do not match."""
     certificate, key = _certificate(certificate_pem), _p256(key_pem)
     if certificate.public_key() != key.public_key():
         problem = "cannot use the CA: its certificate belongs to another key"
@@ -105,7 +105,7 @@ def load(certificate_pem: bytes, key_pem: bytes) -> Authority:
 def issue_server(
     ca: Authority, hosts: Sequence[str], key_pem: bytes, validity: Validity
 ) -> bytes:
-    """Return a certificate for the broker and the API under names and IP addresses."""
+    """Issue the broker's and API's certificate for these host names and addresses."""
     if not hosts:
         raise ConfigError("cannot issue a server certificate without a host or address")
     key = _p256(key_pem).public_key()
@@ -118,7 +118,7 @@ def issue_client(
     ca: Authority, name: str, public_key: bytes, validity: Validity
 ) -> bytes:
     """Return a device's certificate for its raw 32-byte Ed25519 public key."""
-    return _client(ca, _checked(name, "device"), _ed25519(public_key), validity)
+    return _client(ca, _valid_name(name, "device"), _ed25519(public_key), validity)
 
 
 def issue_hub(ca: Authority, public_key: bytes, validity: Validity) -> bytes:
@@ -130,30 +130,30 @@ def issue_viewer(
     ca: Authority, name: str, public_key: bytes, validity: Validity
 ) -> bytes:
     """Return a dashboard's certificate, named ``view.<name>`` (raw Ed25519 key)."""
-    cn = VIEWER_PREFIX + _checked(name, "dashboard")
+    cn = VIEWER_PREFIX + _valid_name(name, "dashboard")
     return _client(ca, cn, _ed25519(public_key), validity)
 
 
 def issue_eviction(ca: Authority, name: str, now: float) -> Credential:
-    """Return a certificate of minutes under the name of a revoked client.
+    """Issue a short-lived certificate with the name of a revoked client.
 
-    A broker closes the connection of whoever has the same name when the hub connects
-    with it (`hub.broker.mosquitto.evict`); drop it right after.
+    When the hub connects with it, the broker drops the existing connection of that
+    name. Discard the certificate right afterwards.
     """
     key = ed25519.Ed25519PrivateKey.generate()
     window = Validity(not_before=now - EVICTION_BACKDATED, not_after=now + EVICTION_FOR)
     bare = name.removeprefix(VIEWER_PREFIX)
     prefix = name[: len(name) - len(bare)]
-    cn = prefix + _checked(bare, "device")
+    cn = prefix + _valid_name(bare, "device")
     certificate = _client(ca, cn, key.public_key(), window)
     return Credential(certificate=certificate, key=_private_pem(key))
 
 
 def issue_probe(ca: Authority, name: str, now: float) -> Credential:
-    """Return a certificate of minutes for ``probe.<name>``, to try a broker with."""
+    """Issue a short-lived certificate for ``probe.<name>``, for testing a broker."""
     key = ed25519.Ed25519PrivateKey.generate()
     window = Validity(not_before=now - EVICTION_BACKDATED, not_after=now + PROBE_FOR)
-    cn = PROBE_PREFIX + _checked(name.removeprefix(PROBE_PREFIX), "probe")
+    cn = PROBE_PREFIX + _valid_name(name.removeprefix(PROBE_PREFIX), "probe")
     certificate = _client(ca, cn, key.public_key(), window)
     return Credential(certificate=certificate, key=_private_pem(key))
 
@@ -166,8 +166,8 @@ def crl(ca: Authority, revoked: Iterable[int], now: float, *, number: int) -> by
     builder = (
         x509.CertificateRevocationListBuilder()
         .issuer_name(ca.certificate.subject)
-        .last_update(_moment(EPOCH))
-        .next_update(_moment(max(now, EPOCH) + CRL_FOR))
+        .last_update(_utc(EPOCH))
+        .next_update(_utc(max(now, EPOCH) + CRL_FOR))
         .add_extension(x509.CRLNumber(number), critical=False)
         .add_extension(_issuer_id(ca), critical=False)
     )
@@ -178,23 +178,23 @@ def crl(ca: Authority, revoked: Iterable[int], now: float, *, number: int) -> by
 
 
 def serial(certificate_pem: bytes) -> int:
-    """Return the serial number that a revocation list would name."""
+    """Return a certificate's serial number."""
     return _certificate(certificate_pem).serial_number
 
 
 def bearer(certificate: bytes, cas: Iterable[bytes]) -> tuple[str, bytes] | None:
-    """Return name and raw key in a certificate (DER) that one of these CAs issued.
+    """Return the name and raw key in a DER certificate issued by one of these CAs.
 
-    However long ago it ended. None for any other, and for what is no certificate.
+    Expiry is ignored. Returns None for a foreign or invalid certificate.
     """
     try:
-        found = x509.load_der_x509_certificate(certificate)
-        key, name = found.public_key(), _name_in(found)
+        parsed = x509.load_der_x509_certificate(certificate)
+        key, name = parsed.public_key(), _read_common_name(parsed)
     except (ConfigError, ValueError, UnsupportedAlgorithm):
         return None
     if not isinstance(key, ed25519.Ed25519PublicKey):
         return None
-    if not any(_is_issued(found, _certificate(each)) for each in cas):
+    if not any(_is_issued(parsed, _certificate(each)) for each in cas):
         return None
     return name, key.public_bytes_raw()
 
@@ -226,23 +226,25 @@ def _builder(
     subject: x509.Name, issuer: x509.Name, key: PublicKey, validity: Validity
 ) -> x509.CertificateBuilder:
     if validity.not_before >= validity.not_after:
-        raise ConfigError("cannot issue a certificate that ends before it begins")
+        raise ConfigError("cannot issue a certificate that expires before it starts")
     return (
         x509.CertificateBuilder()
         .subject_name(subject)
         .issuer_name(issuer)
         .public_key(key)
         .serial_number(x509.random_serial_number())
-        .not_valid_before(_moment(validity.not_before))
-        .not_valid_after(_moment(validity.not_after))
+        .not_valid_before(_utc(validity.not_before))
+        .not_valid_after(_utc(validity.not_after))
     )
 
 
-def _name_in(certificate: x509.Certificate) -> str:
-    found = certificate.subject.get_attributes_for_oid(NameOID.COMMON_NAME)
-    if len(found) != 1:
-        raise ConfigError(f"cannot name a certificate with {len(found)} common names")
-    return str(found[0].value)
+def _read_common_name(certificate: x509.Certificate) -> str:
+    attributes = certificate.subject.get_attributes_for_oid(NameOID.COMMON_NAME)
+    if len(attributes) != 1:
+        raise ConfigError(
+            f"cannot use a certificate with {len(attributes)} common names"
+        )
+    return str(attributes[0].value)
 
 
 def _is_issued(certificate: x509.Certificate, ca: x509.Certificate) -> bool:
@@ -284,9 +286,9 @@ def _issuer_id(ca: Authority) -> x509.AuthorityKeyIdentifier:
 
 
 def _revoked(number: int) -> x509.RevokedCertificate:
-    # The date is not read by anyone; a fixed one keeps equal lists equal.
+    # Nothing reads the date; a fixed one keeps equal lists identical.
     builder = x509.RevokedCertificateBuilder().serial_number(number)
-    return builder.revocation_date(_moment(EPOCH)).build()
+    return builder.revocation_date(_utc(EPOCH)).build()
 
 
 def _common_name(cn: str) -> x509.Name:
@@ -306,13 +308,13 @@ def _general_name(host: str) -> x509.GeneralName:
         ) from error
 
 
-def _checked(name: str, kind: str) -> str:
+def _valid_name(name: str, kind: str) -> str:
     if not names.is_name(name):
         raise ConfigError(f"cannot issue for {kind} {name!r}: use {names.NAME_RULE}")
     return name
 
 
-def _moment(at: float) -> datetime:
+def _utc(at: float) -> datetime:
     return datetime.fromtimestamp(at, UTC)
 
 

@@ -1,13 +1,13 @@
-"""What enrolment decides beyond `edge.trust`: certificates, clones, who used a token.
+"""Enrolment rules beyond `edge.trust`: certificate reuse, clone detection, vouchers.
 
-- A certificate is issued again for the same key only in the second half of its life:
-  a device that asks over and over gets the same one.
-- A subject holds at most `CERTIFICATES_MAX` at a time, so that a revocation list stays
-  small whatever a stolen device asks for.
-- The same key on two machines shows itself: a start of the daemon goes on counting
-  although a later one was heard. A late copy of an old report says nothing new.
-- A start that nobody saw before, and that counts from far behind, is of a device whose
-  disk was restored: it is told where to go on (`is_behind`).
+- A certificate is reissued for the same key only in the second half of its lifetime, so
+  a device that asks repeatedly gets the same one.
+- A subject holds at most `CERTIFICATES_MAX` at a time, so the revocation list stays
+  small whatever a stolen device requests.
+- A key used on two machines is detected when one daemon instance keeps counting after a
+  later instance has reported. A late duplicate of an old report is harmless.
+- An unknown instance whose counter is far behind belongs to a device whose disk was
+  restored. The hub sends it the counter to continue from (`is_restored`).
 """
 
 from collections.abc import Iterable, Mapping, Sequence
@@ -20,13 +20,15 @@ from edge.trust import Ledger
 from edge.trust.devices import VIEWER_PREFIX
 
 REUSED_FOR = 0.5
-"""Part of its life in which a certificate is handed out again. Devices ask at two
-thirds, by a clock that may be wrong."""
+"""Fraction of its lifetime during which a certificate is reused.
+
+Devices renew at two thirds, by a clock that may be wrong.
+"""
 CERTIFICATES_MAX = 8
 Counter = tuple[int, int]
 """A report's boot and sequence number."""
 INSTANCES_MAX = 16
-"""Starts of a daemon remembered for each device."""
+"""Daemon instances (starts) remembered for each device."""
 
 
 class Issued(Struct, frozen=True, kw_only=True, gc=False):
@@ -42,30 +44,31 @@ class Issued(Struct, frozen=True, kw_only=True, gc=False):
 
 
 def reusable(issued: Iterable[Issued], key: str, now: float) -> Issued | None:
-    """Return a certificate for ``key`` that is still in the first part of its life."""
+    """Return a certificate for ``key`` that is not yet due for renewal."""
     fresh = [each for each in issued if each.key == key and not _is_due(each, now)]
     return max(fresh, key=lambda each: each.not_after, default=None)
 
 
 def is_full(issued: Iterable[Issued], now: float) -> bool:
-    """Return whether a subject has as many certificates as it may have."""
+    """Return whether a subject has the maximum number of unexpired certificates."""
     return sum(each.not_after > now for each in issued) >= CERTIFICATES_MAX
 
 
 def revoked_serials(
     issued: Mapping[str, Sequence[Issued]], ledger: Ledger, now: float
 ) -> frozenset[int]:
-    """Return what the revocation list must name: certificates still in their time.
+    """Return the serial numbers of revoked certificates that have not expired.
 
-    Also those of a device whose name another one has now.
+    Includes those of a revoked device whose name another device now uses.
     """
     members = (each.member for each in ledger.members.values())
-    gone = {each.keys.tls for each in members if ledger.is_revoked(each.device)}
+    revoked_keys = {each.keys.tls for each in members if ledger.is_revoked(each.device)}
     return frozenset(
         each.serial
         for subject, certificates in issued.items()
         for each in certificates
-        if each.not_after > now and (each.key in gone or is_revoked(subject, ledger))
+        if each.not_after > now
+        and (each.key in revoked_keys or is_revoked(subject, ledger))
     )
 
 
@@ -82,36 +85,36 @@ def revoked_names(ledger: Ledger) -> tuple[str, ...]:
 
 
 def alarm(report: Report, newest: Report, last: Counter | None) -> str | None:
-    """Return what to tell people of a report that was overtaken, None if harmless.
+    """Return an alarm text if an outdated report shows a cloned key, else None.
 
-    ``last`` is the newest counter heard of the start of the daemon that made it.
+    ``last`` is the newest counter received from the daemon instance that sent it.
     """
     if last is None or (report.boot, report.seq) <= last:
         return None
     late, held = (f"{each.boot}.{each.seq}" for each in (report, newest))
     return (
         f"{report.node} reports from two machines: {late} came after {held}, from "
-        "another start of the daemon; its key was copied: revoke it and enrol it anew"
+        "another start of the daemon; its key was copied: revoke it and enrol it again"
     )
 
 
 def is_behind(report: Report, instances: Iterable[str]) -> bool:
-    """Return whether an overtaken report is of a device whose disk was restored.
+    """Return whether an outdated report comes from a device with a restored disk.
 
-    ``instances`` are the daemon starts of this device that were accepted before.
+    ``instances`` are the daemon instances of this device that were accepted before.
     """
     return report.instance not in instances
 
 
 def remembered(instances: tuple[str, ...], instance: str) -> tuple[str, ...]:
-    """Return the instances with a new one, the oldest forgotten."""
+    """Add a daemon instance to the list, dropping the oldest beyond the limit."""
     if instance in instances:
         return instances
     return (*instances, instance)[-INSTANCES_MAX:]
 
 
 def vouchers(ledger: Ledger) -> tuple[VoucherRow, ...]:
-    """Return every voucher with how often it was used, for display."""
+    """Return an API row for each enrolment voucher, with its number of uses."""
     revoked = frozenset(ledger.revocation.vouchers if ledger.revocation else ())
     return tuple(
         VoucherRow(

@@ -1,10 +1,11 @@
-"""The hub's own keys and certificates, in its state folder, and what they sign.
+"""The hub's own keys and certificates in its state folder, and their use for TLS.
 
-- ``hub.key``, ``ca.key``, ``server.key`` are made once by ``edge-hub init`` and never
-  replaced; ``server.pem`` is issued again when its hosts change or its time runs out.
-- What the hub shows at the broker is made at each start and never touches the disk.
-- A missing or damaged file is a `ConfigError` that names it: a hub that made itself
-  new keys would be another hub.
+- ``hub.key``, ``ca.key`` and ``server.key`` are created once by ``edge-hub init`` and
+  never rotated. ``server.pem`` is reissued when its hosts change or it nears expiry.
+- The hub's client certificate for the broker is created at each start and never written
+  to disk.
+- A missing or damaged file raises a `ConfigError` that names it: with new keys, the hub
+  would be a different hub.
 """
 
 import os
@@ -33,23 +34,25 @@ KEY, CA_KEY, CA, SERVER_KEY, SERVER, HOSTS = (
     "server.hosts",
 )
 FILES = (CA_KEY, CA, SERVER_KEY, SERVER, HOSTS, KEY)
-"""All of them; the last one says that the others are there."""
+"""All identity files. The last is written last and marks the set as complete."""
 HOSTS_MAX = 100
-"""Names and addresses in a server certificate; the oldest go first."""
+"""Names and addresses in a server certificate; the oldest are dropped first."""
 FILE_MAX = 16 * 1024  # bytes
 BACKDATED = 24 * 3600.0
-"""Seconds a certificate begins before it is made: another broker's clock may lag."""
+"""Seconds by which certificates are backdated: an external broker's clock may lag."""
 SERVER_FOR = 5 * authority.YEAR
 CLIENT_FOR = 10 * authority.YEAR
-"""The hub's certificate at the broker; its key lives in memory, so only its process
-could be robbed of it."""
+"""Of the hub's client certificate for the broker.
+
+Its key exists only in memory, so it can only be stolen from the running process.
+"""
 RENEWED_BEFORE = SERVER_FOR / 3
-"""Seconds before its end in which a server certificate is issued anew."""
+"""Seconds before its expiry at which the server certificate is reissued."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Identity:
-    """Who the hub is; everything is PEM but the signing key."""
+    """The hub's signing key, CA and server certificate; byte fields are PEM."""
 
     folder: Path
     key: SigningKey
@@ -60,14 +63,14 @@ class Identity:
 
 
 def exists(folder: Path) -> bool:
-    """Return whether ``folder`` holds a hub whose making was finished."""
+    """Return whether ``folder`` holds a completely initialised hub."""
     return (folder / KEY).exists()
 
 
 def prepare(folder: Path, hosts: Sequence[str], now: float) -> None:
-    """Make a new hub's CA and server certificate; raise `ConfigError` over a hub."""
+    """Create a new hub's CA and server certificate; `ConfigError` if a hub exists."""
     if exists(folder):
-        problem = f"cannot make a new hub in {folder}: there is one already"
+        problem = f"cannot create a hub in {folder}: there is one already"
         raise ConfigError(f"{problem}; move the folder aside to start over")
     ca_key, server_key = authority.generate_key(), authority.generate_key()
     ca_pem = authority.create(ca_key, "hub", now)
@@ -88,46 +91,46 @@ def new_key() -> SigningKey:
 
 
 def finish(folder: Path, key: SigningKey | None = None) -> Identity:
-    """Write the signing key, whose presence says that everything else is there."""
+    """Write the signing key, which marks the identity as complete."""
     files.write(folder / KEY, sealing.to_text((key or new_key()).seed).encode())
     return load(folder)
 
 
 def keys(identity: Identity) -> HubKeys:
-    """Return what makes another machine this hub."""
+    """Return the private keys with which another machine can become this hub."""
     return HubKeys(sign=identity.key.seed, ca=authority.secret(identity.ca))
 
 
-def check(given: HubKeys, ca: str) -> bytes:
-    """Return the CA's key, PEM; raise `ConfigError` if the certificate is another's."""
-    ca_key = authority.key_of(given.ca)
+def check(hub_keys: HubKeys, ca: str) -> bytes:
+    """Return the CA key as PEM; raise `ConfigError` if it does not match ``ca``."""
+    ca_key = authority.key_of(hub_keys.ca)
     authority.load(ca.encode(), ca_key)
     return ca_key
 
 
 def replace(folder: Path, given: HubKeys, ca: str) -> None:
-    """Become the hub that a fleet knows, with its CA's certificate.
+    """Replace this hub's identity with an existing fleet's hub keys and CA.
 
-    What a power cut interrupts is whole when this is called again.
+    If a power cut interrupts it, calling it again completes the change.
     """
     ca_key = check(given, ca)
     for name, content in (
         (CA_KEY, ca_key),
         (CA, ca.encode()),
-        (HOSTS, b""),  # the server certificate is another CA's: `with_server` sees it
+        (HOSTS, b""),  # forces a new server certificate from this CA
         (KEY, sealing.to_text(given.sign).encode()),
     ):
         files.write(folder / name, content)
 
 
 def load(folder: Path) -> Identity:
-    """Return the identity kept in ``folder``; raise `ConfigError` for a broken one."""
+    """Load the identity from ``folder``; raise `ConfigError` if it is damaged."""
     ca_pem = _read(folder / CA)
     try:
         seed = sealing.from_text(_read(folder / KEY).decode().strip())
         key = SigningKey(seed)
     except ValueError as error:
-        raise ConfigError(_broken(folder / KEY)) from error
+        raise ConfigError(_damaged_message(folder / KEY)) from error
     return Identity(
         folder=folder,
         key=key,
@@ -139,31 +142,32 @@ def load(folder: Path) -> Identity:
 
 
 def with_server(identity: Identity, hosts: Sequence[str], now: float) -> Identity:
-    """Return the identity with a server certificate that holds for ``hosts``.
+    """Return the identity with a server certificate that is valid for ``hosts``.
 
-    Issued anew, for the same key, when one is missing or its last third has begun:
-    what an operator compared stays what it was for as long as it can. The hosts before
-    stay in it: after a move, devices may come by an old address (`edge-hub pass-on`).
+    The certificate is reissued, for the same key, only if a host is missing or the last
+    third of its lifetime has begun. The fingerprint that an operator compared thus
+    stays valid as long as possible. Earlier hosts stay in it, because after a move
+    devices may still use an old address (`edge-hub pass-on`).
     """
     path = identity.folder / HOSTS
-    named = (files.read(path, at_most=FILE_MAX) or b"").decode().split()
+    current = (files.read(path, at_most=FILE_MAX) or b"").decode().split()
     due_at = tls.validity(identity.server).not_after - RENEWED_BEFORE
-    if set(hosts) <= set(named) and now < due_at:
+    if set(hosts) <= set(current) and now < due_at:
         return identity
-    every = tuple(dict.fromkeys((*hosts, *named)))[:HOSTS_MAX]
-    pem = _issue_server(identity.ca, every, identity.server_key, now)
+    all_hosts = tuple(dict.fromkeys((*hosts, *current)))[:HOSTS_MAX]
+    pem = _issue_server(identity.ca, all_hosts, identity.server_key, now)
     files.write(identity.folder / SERVER, pem)
-    files.write(path, "\n".join(every).encode())
+    files.write(path, "\n".join(all_hosts).encode())
     return load(identity.folder)
 
 
 def fingerprint(identity: Identity) -> str:
-    """Return what people compare before they adopt: of the server certificate."""
+    """Return the server certificate's fingerprint, which operators check to adopt."""
     return tls.fingerprint(tls.der(identity.server))
 
 
 def server_context(identity: Identity) -> ssl.SSLContext:
-    """Return the context of the API; TLS 1.3 or nothing."""
+    """Return the API's TLS context, which requires TLS 1.3."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.minimum_version = ssl.TLSVersion.TLSv1_3
     show(context, identity)
@@ -171,15 +175,15 @@ def server_context(identity: Identity) -> ssl.SSLContext:
 
 
 def show(context: ssl.SSLContext, identity: Identity) -> None:
-    """Have a context that is in use show the server certificate as it is now."""
+    """Load the current server certificate into a TLS context, even one in use."""
     try:
         context.load_cert_chain(identity.folder / SERVER, identity.folder / SERVER_KEY)
     except (OSError, ValueError) as error:
-        raise ConfigError(_broken(identity.folder / SERVER)) from error
+        raise ConfigError(_damaged_message(identity.folder / SERVER)) from error
 
 
 def broker_context(identity: Identity, now: float) -> ssl.SSLContext:
-    """Return a context that shows the hub to the broker, by a key made just now."""
+    """Return the hub's TLS client context for the broker, with a fresh key."""
     seed = os.urandom(SEED_BYTES)
     public = sealing.from_text(SigningKey(seed).public)
     validity = Validity(not_before=now - BACKDATED, not_after=now + CLIENT_FOR)
@@ -190,7 +194,7 @@ def broker_context(identity: Identity, now: float) -> ssl.SSLContext:
 def issue(
     identity: Identity, subject: str, key: str, now: float, life: float
 ) -> Issued:
-    """Return a client certificate of ``life`` seconds for a raw public key."""
+    """Issue a client certificate for a raw public key, valid for ``life`` seconds."""
     window = Validity(not_before=now - BACKDATED, not_after=now + life)
     public = sealing.from_text(key)
     if subject.startswith(VIEWER_PREFIX):
@@ -209,7 +213,7 @@ def issue(
 
 
 def _issue_server(ca: Authority, hosts: Sequence[str], key: bytes, now: float) -> bytes:
-    # Devices boot in 1970 and judge by a floor that may be years old.
+    # Devices boot in 1970 and check against a minimum time that may be years old.
     validity = Validity(not_before=authority.EPOCH, not_after=now + SERVER_FOR)
     return authority.issue_server(ca, hosts, key, validity)
 
@@ -222,5 +226,5 @@ def _read(path: Path) -> bytes:
     return content
 
 
-def _broken(path: Path) -> str:
+def _damaged_message(path: Path) -> str:
     return f"cannot use {path}: it is damaged; restore it from a backup"

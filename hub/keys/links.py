@@ -1,10 +1,9 @@
-"""Who may look at the fleet by a link: the screen on a wall, a phone.
+"""Read-only dashboard links, for wall screens and phones.
 
-The hub keeps a digest of the secret in a link, never the secret. A link shows, and
-changes nothing. It ends on its day, when it is revoked, and when the operator who made
-it is removed or has a scope.
+The hub stores a digest of a link's secret, never the secret. A link ends when it
+expires or is revoked, or when the operator who created it is removed or gets a scope.
 
-``now`` is seconds since the epoch; secrets come as arguments.
+``now`` is Unix time in seconds; secrets are passed in as arguments.
 """
 
 import hashlib
@@ -18,25 +17,25 @@ from edge.web import pages
 from hub.keys import readers
 
 KEPT = "links"
-"""The key of the database's value that holds them."""
+"""Key of the stored links in the database's metadata."""
 LINKS_MAX = 200
 WALL = frozenset({"/wall", f"{pages.LIVE}/wall"})
 
 
 class GuestLink(msgspec.Struct, frozen=True, kw_only=True):
-    """A link as the hub remembers it."""
+    """A read-only dashboard link as the hub stores it."""
 
     name: str
     digest: str
     shows: Shows
     key: str
-    """The operator's."""
+    """The key of the operator who created it."""
     made_at: float
     ends_at: float
 
 
 def parse(text: str) -> tuple[GuestLink, ...]:
-    """Return the links that were kept; damaged ones let nobody in."""
+    """Decode the stored links; corrupt data yields none, so it grants no access."""
     try:
         return msgspec.json.decode(text or "[]", type=tuple[GuestLink, ...])
     except (msgspec.MsgspecError, RecursionError):
@@ -44,22 +43,22 @@ def parse(text: str) -> tuple[GuestLink, ...]:
 
 
 def written(links: Sequence[GuestLink]) -> str:
-    """Return links as they are kept."""
+    """Encode links for storage."""
     return msgspec.json.encode(links).decode()
 
 
 def digest(secret: str) -> str:
-    """Return what is kept of a link's secret."""
+    """Return the digest under which a link's secret is stored."""
     return hashlib.sha256(secret.encode()).hexdigest()
 
 
 def good(
     links: Sequence[GuestLink], ledger: Ledger, now: float
 ) -> tuple[GuestLink, ...]:
-    """Return the links that let somebody in now, by name."""
+    """Return the links that currently grant access, sorted by name."""
     keys = readers.unscoped_keys(ledger)
-    found = (each for each in links if each.ends_at > now and each.key in keys)
-    return tuple(sorted(found, key=lambda each: each.name))
+    valid = (each for each in links if each.ends_at > now and each.key in keys)
+    return tuple(sorted(valid, key=lambda each: each.name))
 
 
 def find(links: Sequence[GuestLink], secret: str) -> GuestLink | None:
@@ -69,17 +68,17 @@ def find(links: Sequence[GuestLink], secret: str) -> GuestLink | None:
 
 
 def may_see(link: GuestLink, path: str) -> bool:
-    """Return whether a link shows the page at a path."""
+    """Return whether a link grants access to the page at a path."""
     return link.shows == "all" or path in WALL
 
 
 def home(link: GuestLink) -> str:
-    """Return the page that a link opens."""
+    """Return the path of the page that a link opens."""
     return "/" if link.shows == "all" else "/wall"
 
 
 def rows(links: Sequence[GuestLink], ledger: Ledger) -> tuple[LinkRow, ...]:
-    """Return links as operators see them."""
+    """Return the links as API rows."""
     operators = ledger.trust.operators if ledger.trust else ()
     names = {each.key: each.name for each in operators}
     return tuple(

@@ -1,6 +1,6 @@
-"""Whose approval lets a link, metrics token or MQTT certificate read the fleet.
+"""Which operators may grant read access: links, metrics tokens, MQTT certificates.
 
-All three show every site, so they are valid only while the operator who made them is
+All three show every site, so they are valid only while the operator who created them is
 in the fleet and has no scope. An expired operator key does not end them.
 """
 

@@ -28,7 +28,7 @@ IssuedBySubject = Mapping[str, Sequence[Issued]]
 
 
 class Viewers(Struct, kw_only=True):
-    """What the hub knows about viewer certificates besides the certificates."""
+    """The signers and revocations of read-only MQTT (viewer) certificates."""
 
     signers: dict[str, frozenset[str]] = field(default_factory=dict)
     """Public key of a certificate → the operator keys on its request."""
@@ -60,7 +60,7 @@ class Viewers(Struct, kw_only=True):
         return {SIGNERS: msgspec.json.encode(signers).decode()}
 
     def is_revoked(self, certificate: Issued, ledger: Ledger) -> bool:
-        """Return whether it was revoked, by a command or with its operator."""
+        """Return whether a certificate was revoked, directly or with its operator."""
         if certificate.key in self.revoked:
             return True
         signers = self.signers.get(certificate.key)

@@ -39,7 +39,7 @@ def test_a_full_box_ends_its_call(boxes):
     """Or a device that breaks the rules fills the hub."""
     while boxes.put("n1", CALL + bytes(BOX_MAX // 4)):
         pass
-    with pytest.raises(RequestError, match="over"):
+    with pytest.raises(RequestError, match="has ended"):
         boxes.find(CALL, "n1")
 
 

@@ -138,7 +138,7 @@ def test_a_server_certificate_for_nobody_is_refused(hosts):
 def test_a_window_that_ends_before_it_begins_is_refused():
     """A clock that jumped while issuing."""
     backwards = Validity(not_before=NOW, not_after=NOW - 1)
-    with pytest.raises(ConfigError, match="ends before it begins"):
+    with pytest.raises(ConfigError, match="expires before it starts"):
         authority.issue_client(CA, "n1", PUBLIC, backwards)
 
 
@@ -221,7 +221,7 @@ def test_a_ca_is_made_again_from_32_bytes():
     assert len(secret) == authority.SECRET_BYTES
     again = authority.load(CA_PEM, authority.key_of(secret))
     assert authority.secret(again) == secret
-    with pytest.raises(ConfigError, match="no such number"):
+    with pytest.raises(ConfigError, match="invalid P-256 scalar"):
         authority.key_of(bytes(32))
 
 
