@@ -1,1 +1,1 @@
-"""Open this to change what this device measures, and what it tells of it when."""
+"""Device metrics: collection, custom workload metrics, buffering and sending."""

@@ -1,9 +1,9 @@
-"""What was measured while the hub was away: bounded, and thinner the longer it lasts.
+"""The bounded backlog of metrics collected while the hub is unreachable.
 
-When it is full, neighbouring stretches of a workload are joined, the shortest first. So
-after a week there are still the hottest minute and the fullest disk, with less to say
-of when. What returns first is what matters most: the device before its workloads, and
-the newest first.
+When it is full, adjacent aggregation windows of a workload are merged, shortest first.
+After a week it still has the highest temperature and the fullest disk, with less
+precise times. The most important data is sent first: the device before its workloads,
+and the newest first.
 """
 
 from collections.abc import Iterable
@@ -15,50 +15,51 @@ from edge.telemetry import messages, stretches
 from edge.telemetry.stretches import Stretch
 
 THIN_TO = 0.5
-"""Part that is left when it was full: joining one by one would rewrite the file with
-every new entry."""
+"""Fraction of the limit to shrink to when full.
+
+Merging one pair at a time would rewrite the file for every new entry.
+"""
 
 
 class Entry(Struct, frozen=True):
-    """One stretch of the device, or of a workload as ``deployment/workload``."""
+    """One aggregation window of the device, or of a ``deployment/workload``."""
 
     workload: str
     stretch: Stretch
     is_own: bool = False
-    """Whether this start of the daemon measured it, by the clock that it has now."""
+    """Whether this daemon process measured it, so that its time is by this clock."""
 
     @property
     def line(self) -> bytes:
-        """Return it as it travels, and as it is on disk."""
+        """Return the entry as it is sent and stored."""
         return messages.write_past(self.workload, self.stretch)
 
 
 def size(entries: Iterable[Entry]) -> int:
-    """Return the bytes that they take on disk, each with an empty line before it."""
+    """Return the entries' bytes on disk, each with an empty line before it."""
     return sum(len(each.line) + 2 for each in entries)
 
 
-def thinned(entries: tuple[Entry, ...], most: int) -> tuple[Entry, ...]:
-    """Return the same time in at most ``most`` bytes.
+def thinned(entries: tuple[Entry, ...], max_bytes: int) -> tuple[Entry, ...]:
+    """Merge entries until they cover the same time within the size limit.
 
-    Where a single stretch of each workload is still too much, the last ones of the
-    order in which they would be sent are left out.
+    If one window per workload is still too much, the least important are dropped.
     """
-    while size(entries) > most:
-        fewer = _halved(entries)
+    while size(entries) > max_bytes:
+        fewer = _halve(entries)
         if len(fewer) == len(entries):
-            return _first(entries, most)
+            return _most_important(entries, max_bytes)
         entries = fewer
     return entries
 
 
 def first(entries: Iterable[Entry]) -> Entry | None:
-    """Return what to send next, None where there is nothing."""
+    """Return the most important entry, or None if there is none."""
     return max(entries, key=_importance, default=None)
 
 
 def moved(entries: Iterable[Entry], seconds: float) -> tuple[Entry, ...]:
-    """Return them after the clock was set: those of this start were dated by it."""
+    """Correct the times of this process's entries after a clock step."""
     return tuple(
         replace(each, stretch=stretches.moved(each.stretch, seconds))
         if each.is_own
@@ -71,39 +72,39 @@ def _importance(entry: Entry) -> tuple[bool, float, str]:
     return not entry.workload, entry.stretch.at, entry.workload
 
 
-def _first(entries: tuple[Entry, ...], most: int) -> tuple[Entry, ...]:
-    kept, left = [], most
-    for each in sorted(entries, key=_importance, reverse=True):
-        if (needed := size([each])) <= left:
-            kept.append(each)
-            left -= needed
+def _most_important(entries: tuple[Entry, ...], max_bytes: int) -> tuple[Entry, ...]:
+    kept, room = [], max_bytes
+    for entry in sorted(entries, key=_importance, reverse=True):
+        if (needed := size([entry])) <= room:
+            kept.append(entry)
+            room -= needed
     return tuple(kept)
 
 
-def _halved(entries: tuple[Entry, ...]) -> tuple[Entry, ...]:
-    """Join neighbours of whoever has many, the shorter ones of them."""
-    lines: dict[str, list[Entry]] = {}
-    for each in entries:
-        lines.setdefault(each.workload, []).append(each)
-    longest = max(map(len, lines.values()))
-    found: list[Entry] = []
-    for line in lines.values():
-        found += _joined(line) if 2 * len(line) > longest else line
-    return tuple(found)
+def _halve(entries: tuple[Entry, ...]) -> tuple[Entry, ...]:
+    """Merge the shorter adjacent windows of the workloads with the most entries."""
+    by_workload: dict[str, list[Entry]] = {}
+    for entry in entries:
+        by_workload.setdefault(entry.workload, []).append(entry)
+    longest = max(map(len, by_workload.values()))
+    merged: list[Entry] = []
+    for series in by_workload.values():
+        merged += _merge_pairs(series) if 2 * len(series) > longest else series
+    return tuple(merged)
 
 
-def _joined(line: list[Entry]) -> list[Entry]:
-    """Join pairs that are no longer than the middle one."""
-    pairs = list(zip(line[::2], line[1::2], strict=False))
+def _merge_pairs(series: list[Entry]) -> list[Entry]:
+    """Merge the pairs whose combined length is at most the median."""
+    pairs = list(zip(series[::2], series[1::2], strict=False))
     if not pairs:
-        return line
+        return series
     lengths = sorted(a.stretch.lasts + b.stretch.lasts for a, b in pairs)
-    middle = lengths[len(lengths) // 2]
-    found: list[Entry] = []
+    median = lengths[len(lengths) // 2]
+    merged: list[Entry] = []
     for early, late in pairs:
-        if early.stretch.lasts + late.stretch.lasts > middle:
-            found += [early, late]
+        if early.stretch.lasts + late.stretch.lasts > median:
+            merged += [early, late]
             continue
         both = stretches.joined(early.stretch, late.stretch)
-        found.append(Entry(late.workload, both, late.is_own))
-    return found + line[2 * len(pairs) :]
+        merged.append(Entry(late.workload, both, late.is_own))
+    return merged + series[2 * len(pairs) :]

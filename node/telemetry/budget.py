@@ -1,8 +1,8 @@
-"""How many bytes telemetry may take of the uplink: an allowance that grows by the hour.
+"""The uplink bandwidth budget for metrics: a token bucket of bytes per day.
 
-A message costs what crosses the wire, not what is in it. Nothing is refused for its
-size: when little is left, it waits, and covers more time when it goes. So a device with
-many workloads tells of each less often, and the bill stays the same.
+A message costs its size on the wire. None is dropped for its size: when the budget is
+low, the message waits and then covers a longer window. A device with many workloads
+thus reports each less often, and its data use stays the same.
 """
 
 import math
@@ -10,49 +10,48 @@ from dataclasses import dataclass
 
 DAY = 86_400.0
 SAVED = 0.25
-"""Days of allowance that are saved at most, so that a month stays what it should be."""
+"""Days of budget that can accumulate, so that a month stays within its limit."""
 OVERHEAD = 230
-"""Bytes around payload and topic: TCP/IP, TLS and MQTT of the message, of the broker's
-answer, and of what acknowledges that; tests/integration/test_mosquitto.py counts."""
+"""Bytes beyond payload and topic: TCP/IP, TLS and MQTT for the message, the broker's
+reply and its acknowledgement. tests/integration/test_mosquitto.py measures it."""
 
 
 @dataclass(slots=True, kw_only=True)
 class Budget:
-    """An allowance of ``daily`` bytes; `math.inf` for none."""
+    """A token bucket of ``daily`` bytes per day; `math.inf` means unlimited."""
 
     daily: float
     left: float = 0.0
     _at: float = math.nan
 
     def __post_init__(self) -> None:
-        """Begin with all that can be saved: a device that starts has news."""
+        """Start full: a device that has just started has new data to send."""
         self.left = self.most
 
     @property
     def most(self) -> float:
-        """Return the most that is ever left."""
+        """Return the bucket's size in bytes."""
         return self.daily * SAVED
 
     def allows(self, size: int, now: float, *, share: float = 1.0) -> bool:
-        """Return whether a message may go now.
+        """Return whether a message may be sent now.
 
-        Of all that can be saved it leaves ``1 - share`` to others.
-
-        One that is larger than all that is ever saved goes when nothing was spent.
+        It must leave ``1 - share`` of the capacity for other messages. A message larger
+        than the capacity may be sent when the bucket is full.
         """
         if math.isinf(self.daily):
             return True
-        gone = 0.0 if math.isnan(self._at) else max(0.0, now - self._at)
+        elapsed = 0.0 if math.isnan(self._at) else max(0.0, now - self._at)
         self._at = now
-        self.left = min(self.most, self.left + gone * self.daily / DAY)
+        self.left = min(self.most, self.left + elapsed * self.daily / DAY)
         return self.left - self.most * (1.0 - share) >= min(size, self.most * share)
 
     def spend(self, size: int) -> None:
-        """Take note of a message that went."""
+        """Deduct the size of a sent message."""
         if not math.isinf(self.daily):
             self.left -= size
 
 
 def cost(topic: str, payload: bytes) -> int:
-    """Return the bytes that a message and its answer take on the wire."""
+    """Return the bytes that a message and its acknowledgement take on the wire."""
     return OVERHEAD + len(topic) + len(payload)

@@ -1,42 +1,44 @@
-"""What the kernel counts for one container: control groups of version 1, 2, or both.
+"""Parses a container's control group files, for cgroup v1, v2 or both.
 
-Pure functions over the text of their files. A container's groups are found by its
-process: ``/proc/PID/cgroup`` names one for each hierarchy (cgroups(7)). Where both
-versions are mounted, each controller is in one of them, so both are asked.
+A container's groups are found through its process: ``/proc/PID/cgroup`` names one per
+hierarchy (cgroups(7)). If both versions are mounted, each controller is in only one of
+them, so both are checked.
 """
 
 from collections.abc import Iterable
 
 ROOT = "sys/fs/cgroup"
 UNIFIED = f"{ROOT}/unified"
-"""Where systemd mounts version 2 beside version 1."""
+"""Where systemd mounts cgroup v2 next to v1."""
 NANO, MICRO = 1e9, 1e6
 
 
 def folders(text: str) -> dict[str, tuple[str, ...]]:
-    """Return controller → folders that may be its group, "" for version 2.
+    """Return controller → candidate cgroup directories; the key for v2 is "".
 
-    ``text`` is of ``/proc/PID/cgroup``. Mounts are called as the line says, or by the
-    controller alone.
+    ``text`` is the content of ``/proc/PID/cgroup``. A mount is named after all the
+    controllers on its line, or after just one.
     """
-    found: dict[str, tuple[str, ...]] = {}
+    paths: dict[str, tuple[str, ...]] = {}
     for line in text.splitlines():
         _, names, path = line.split(":", 2)
         if not names:
-            found[""] = (ROOT + path, UNIFIED + path)
+            paths[""] = (ROOT + path, UNIFIED + path)
         for name in filter(None, names.split(",")):
-            places = dict.fromkeys((f"{ROOT}/{names}{path}", f"{ROOT}/{name}{path}"))
-            found[name] = tuple(places)
-    return found
+            candidates = dict.fromkeys(
+                (f"{ROOT}/{names}{path}", f"{ROOT}/{name}{path}")
+            )
+            paths[name] = tuple(candidates)
+    return paths
 
 
 def field(text: str, name: str) -> int | None:
-    """Return a number of a flat keyed file such as ``memory.stat``, None for none."""
+    """Return a number from a flat keyed file such as ``memory.stat``, or None."""
     _, found, rest = f"\n{text}".partition(f"\n{name} ")
     return int(rest.partition("\n")[0]) if found else None
 
 
 def written(text: str) -> int:
-    """Return the bytes written to all disks, from version 2's ``io.stat``."""
+    """Return the bytes written to all disks, from cgroup v2's ``io.stat``."""
     words: Iterable[str] = text.split()
     return sum(int(word[7:]) for word in words if word.startswith("wbytes="))

@@ -1,8 +1,8 @@
-"""Sockets at which workloads publish their own figures, one for each workload.
+"""Unix sockets on which workloads publish custom metrics, one per workload.
 
-Who may write is decided by the mount: the operator signs ``telemetry = true``, and only
-that workload's containers see the socket. It is served one request at a time with a
-pause after each, so that one that never stops talking costs nobody else anything.
+The mount controls access: the operator signs ``telemetry = true``, and only that
+workload's containers see the socket. Requests are served one at a time with a pause
+after each, so a workload that floods its socket does not affect others.
 """
 
 import asyncio
@@ -22,40 +22,40 @@ from node.telemetry.publishing import SERIES_MAX, Refused
 
 FOLDER, SOCKET = "published", "telemetry.sock"
 ANSWER_WITHIN = 1.0
-"""Seconds that a workload has to say it all."""
+"""Seconds for a workload to send its whole request."""
 REST = 0.05
 """Seconds between two requests of one workload: 20 a second are plenty."""
-WAITING = 16  # requests that the kernel holds meanwhile; others are refused
+WAITING = 16  # connections the kernel queues; more are refused
 PASSABLE, ANYBODY = 0o755, 0o666
-"""Modes of folder and socket, whatever the umask says: a container may run as anybody,
-and nobody else gets to the folder."""
+"""Set regardless of the umask: a container may run as any user, and nothing else can
+reach the folder."""
 
 
 class Endpoint(Struct):
-    """The sockets under one folder of the device's state."""
+    """Serves the custom metrics sockets in one folder of the device's state."""
 
     folder: Path
-    _open: dict[str, socket.socket] = field(default_factory=dict)
+    _listeners: dict[str, socket.socket] = field(default_factory=dict)
     _new: asyncio.Queue[str] = field(default_factory=asyncio.Queue)
-    _said: dict[str, dict[str, Span]] = field(default_factory=dict)
+    _published: dict[str, dict[str, Span]] = field(default_factory=dict)
 
     def open(self) -> None:
-        """Listen for every workload that has a folder: call it before a start."""
+        """Listen for every workload that has a folder; call before starting one."""
         for name, folder in self._folders():
-            if name not in self._open:
+            if name not in self._listeners:
                 with suppress(OSError):  # a full disk: the workload sees no socket
-                    self._open[name] = _listen(folder)
+                    self._listeners[name] = _listen(folder)
                     self._new.put_nowait(name)
 
     def take(self) -> Mapping[str, Mapping[str, Span]]:
-        """Return and forget what was published, by ``deployment/workload``."""
-        said, self._said = self._said, {}
-        return said
+        """Return and clear the published metrics, by ``deployment/workload``."""
+        published, self._published = self._published, {}
+        return published
 
     def sweep(self, deployments: Collection[str]) -> None:
         """Remove the folders of deployments that have ended."""
         for name, folder in tuple(self._folders()):
-            if folder.parent.name not in deployments and name not in self._open:
+            if folder.parent.name not in deployments and name not in self._listeners:
                 shutil.rmtree(folder.parent, ignore_errors=True)
 
     async def run(self) -> None:
@@ -64,15 +64,15 @@ class Endpoint(Struct):
             async with asyncio.TaskGroup() as group:
                 while True:
                     name = await self._new.get()
-                    group.create_task(self._serve(name, self._open[name]))
+                    group.create_task(self._serve(name, self._listeners[name]))
         finally:
             self.close()
 
     def close(self) -> None:
-        """Listen no more; whoever writes now is refused by the kernel."""
-        for listener in self._open.values():
+        """Stop listening; the kernel then refuses connections."""
+        for listener in self._listeners.values():
             listener.close()
-        self._open.clear()
+        self._listeners.clear()
 
     def _folders(self) -> Iterator[tuple[str, Path]]:
         for folder in self.folder.glob("*/*"):
@@ -95,26 +95,26 @@ class Endpoint(Struct):
             if not more:
                 return b""
             data += more
-        figures = body if isinstance(body, Refused) else publishing.figures(body)
-        if isinstance(figures, Refused):
-            return figures.answer
-        return self._keep(name, figures)
+        metrics = body if isinstance(body, Refused) else publishing.figures(body)
+        if isinstance(metrics, Refused):
+            return metrics.answer
+        return self._record(name, metrics)
 
-    def _keep(self, name: str, figures: Mapping[str, float]) -> bytes:
-        before = self._said.get(name, {})
-        if len(before.keys() | figures.keys()) > SERIES_MAX:
-            return Refused(f"send at most {SERIES_MAX} different figures").answer
-        self._said[name] = stretches.gathered(before, figures)
+    def _record(self, name: str, metrics: Mapping[str, float]) -> bytes:
+        before = self._published.get(name, {})
+        if len(before.keys() | metrics.keys()) > SERIES_MAX:
+            return Refused(f"send at most {SERIES_MAX} different metrics").answer
+        self._published[name] = stretches.gathered(before, metrics)
         return publishing.DONE
 
 
 def _listen(folder: Path) -> socket.socket:
-    """Return a socket in a folder whose path may be longer than the kernel takes."""
-    place = os.open(folder, os.O_PATH | os.O_DIRECTORY | os.O_CLOEXEC)
+    """Listen in a folder whose path may exceed the limit for socket paths."""
+    descriptor = os.open(folder, os.O_PATH | os.O_DIRECTORY | os.O_CLOEXEC)
     listener = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
     try:
         (folder / SOCKET).unlink(missing_ok=True)
-        listener.bind(f"/proc/self/fd/{place}/{SOCKET}")
+        listener.bind(f"/proc/self/fd/{descriptor}/{SOCKET}")
         folder.chmod(PASSABLE)
         (folder / SOCKET).chmod(ANYBODY)
         listener.listen(WAITING)
@@ -123,5 +123,5 @@ def _listen(folder: Path) -> socket.socket:
         listener.close()
         raise
     finally:
-        os.close(place)
+        os.close(descriptor)
     return listener

@@ -1,7 +1,7 @@
-"""What was measured and not told yet: one stretch for the device and for each workload.
+"""Metrics not yet sent: one aggregation window for the device and for each workload.
 
-Everything that is said at a time is due at its own pace, the device first, then who has
-waited longest. So nobody is forgotten where the allowance of bytes is for fewer.
+Each has its own send interval. The device goes first, then the workload that has waited
+longest, so none starves when the bandwidth budget is too small for all.
 """
 
 import math
@@ -13,19 +13,19 @@ from edge.telemetry.stretches import Stretch
 
 DEVICE = ""
 WORKLOADS_MAX = 256
-"""Workloads that are told of; a device that runs more has other sorrows."""
+"""Workloads whose metrics are sent; a device with more has bigger problems."""
 
 
 class Pending(Struct, kw_only=True):
-    """The stretches that grow until they are told, by ``deployment/workload``."""
+    """Aggregation windows that grow until sent, by ``deployment/workload``."""
 
     every: float
-    """Seconds between two messages of one of them."""
+    """Seconds between two messages for the same workload."""
     held: dict[str, Stretch] = field(default_factory=dict)
-    _told_at: dict[str, float] = field(default_factory=dict)
+    _sent_at: dict[str, float] = field(default_factory=dict)
 
     def add(self, workload: str, sample: Stretch) -> None:
-        """Take in what was just measured."""
+        """Merge a new sample into a workload's window."""
         before = self.held.get(workload)
         if before is not None:
             self.held[workload] = stretches.joined(before, sample)
@@ -33,25 +33,25 @@ class Pending(Struct, kw_only=True):
             self.held[workload] = sample
 
     def due(self, now: float) -> str | None:
-        """Return whose message is due, None while there is none."""
+        """Return the workload whose message is due next, or None."""
         waiting = [
-            (name != DEVICE, self._told_at.get(name, -math.inf), name)
+            (name != DEVICE, self._sent_at.get(name, -math.inf), name)
             for name in self.held
-            if now >= self._told_at.get(name, -math.inf) + self.every
+            if now >= self._sent_at.get(name, -math.inf) + self.every
         ]
         return min(waiting)[2] if waiting else None
 
     def told(self, workload: str, now: float) -> None:
-        """Forget what the hub knows."""
+        """Drop a workload's window after it was sent."""
         self.held.pop(workload, None)
-        self._told_at.pop(workload, None)  # to stand behind all others again
-        self._told_at[workload] = now
-        if len(self._told_at) > WORKLOADS_MAX:
-            del self._told_at[next(iter(self._told_at))]
+        self._sent_at.pop(workload, None)  # moves it to the end of the order
+        self._sent_at[workload] = now
+        if len(self._sent_at) > WORKLOADS_MAX:
+            del self._sent_at[next(iter(self._sent_at))]
 
     def take_long(self, seconds: float) -> list[tuple[str, Stretch]]:
-        """Return and forget the stretches that last at least so long."""
-        found = [each for each in self.held.items() if each[1].lasts >= seconds]
-        for workload, _ in found:
+        """Remove and return the windows of at least this many seconds."""
+        windows = [each for each in self.held.items() if each[1].lasts >= seconds]
+        for workload, _ in windows:
             del self.held[workload]
-        return found
+        return windows

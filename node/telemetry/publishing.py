@@ -1,8 +1,8 @@
-"""What a workload may publish: a flat JSON object of numbers, over HTTP.
+"""Parses a workload's custom metrics: a flat JSON object of numbers, over HTTP.
 
-The smallest server that curl and every language's library can talk to. Whatever is
-wrong is answered with a sentence, so that somebody who writes a workload sees it at
-once, and not a missing line in a chart.
+This is the smallest HTTP server that curl and any language's library can use. Every
+error gets a readable response, so the workload's author sees it at once instead of
+finding a gap in a chart.
 """
 
 import re
@@ -14,7 +14,7 @@ from edge.telemetry import keys, messages
 
 REQUEST_MAX = 8 * 1024
 SERIES_MAX = 32
-"""Figures that one workload may have: each costs bytes with every message."""
+"""Custom metrics per workload; each adds bytes to every message."""
 END = b"\r\n\r\n"
 LENGTH = re.compile(rb"\r\ncontent-length:[ \t]*(\d{1,9})[ \t]*\r\n", re.IGNORECASE)
 METHODS = (b"POST ", b"PUT ")
@@ -23,14 +23,14 @@ RULE = "begin with a letter and use at most 40 of a-z, 0-9 and _"
 
 
 class Refused(Struct, frozen=True):
-    """What is wrong, for whoever wrote the workload."""
+    """An HTTP error for the workload's author."""
 
     problem: str
     status: str = "400 Bad Request"
 
     @property
     def answer(self) -> bytes:
-        """Return the whole HTTP answer."""
+        """Return the complete HTTP response."""
         text = f"{self.problem}\n".encode()
         head = f"HTTP/1.1 {self.status}\r\nContent-Type: text/plain; charset=utf-8\r\n"
         head += f"Content-Length: {len(text)}\r\nConnection: close\r\n\r\n"
@@ -38,16 +38,16 @@ class Refused(Struct, frozen=True):
 
 
 def body(data: bytes) -> bytes | Refused | None:
-    """Return the body of a request, None while some of it is missing."""
-    head, found, rest = data.partition(END)
-    if not found:
+    """Return a request's body, or None while it is incomplete."""
+    head, separator, rest = data.partition(END)
+    if not separator:
         too_long = Refused("the request is larger than 8 KiB", "413 Content Too Large")
         return too_long if len(data) > REQUEST_MAX else None
     if not head.startswith(METHODS):
-        return Refused("send figures with POST", "405 Method Not Allowed")
+        return Refused("send metrics with POST", "405 Method Not Allowed")
     length = LENGTH.search(head + b"\r\n")
     if length is None:
-        return Refused("say Content-Length", "411 Length Required")
+        return Refused("Content-Length is required", "411 Length Required")
     size = int(length[1])
     if size > REQUEST_MAX:
         return Refused("the request is larger than 8 KiB", "413 Content Too Large")
@@ -55,24 +55,24 @@ def body(data: bytes) -> bytes | Refused | None:
 
 
 def figures(text: bytes) -> dict[str, float] | Refused:
-    """Return what a workload says, by the names under which it travels."""
+    """Validate a workload's metrics and return them under their prefixed keys."""
     try:
-        said = msgspec.json.decode(text, type=dict[str, float])
+        values = msgspec.json.decode(text, type=dict[str, float])
     except (msgspec.MsgspecError, UnicodeError, RecursionError) as error:
         return Refused(f'send numbers, such as {{"water_c": 21.5}}: {error}')
-    if len(said) > SERIES_MAX:
-        return Refused(f"{len(said)} figures are too many: send {SERIES_MAX} at most")
-    for name, value in said.items():
+    if len(values) > SERIES_MAX:
+        return Refused(f"too many metrics ({len(values)}): send {SERIES_MAX} at most")
+    for name, value in values.items():
         if problem := _problem(name, value):
             return Refused(problem)
-    return {keys.APP + name: value for name, value in said.items()}
+    return {keys.APP + name: value for name, value in values.items()}
 
 
 def _problem(name: str, value: float) -> str:
     if not keys.APP_NAME.fullmatch(name):
-        return f"cannot take the name {name[:60]!a}: {RULE}"
+        return f"invalid metric name {name[:60]!a}: {RULE}"
     if name.endswith((keys.LOWEST, keys.HIGHEST)):
-        return f"cannot take the name {name}: lowest and highest values are made here"
+        return f"invalid metric name {name}: the suffix is reserved for min and max"
     if not messages.is_number(value, at_most=messages.LARGEST):
-        return f"cannot take {name}: its value is larger than 2^53"
+        return f"invalid value for {name}: it is larger than 2^53"
     return ""

@@ -1,8 +1,8 @@
-"""The backlog on disk: a line for each stretch, as it will be sent.
+"""The metrics backlog on disk: one line per aggregation window, as it will be sent.
 
-Lines are appended, so that a week without a hub costs little flash; the file is written
-anew only when it was thinned or sent. Nothing is fsynced: figures explain, they decide
-nothing. Lines that a power cut left half-written are skipped.
+Lines are appended, so a week without a hub causes little flash wear. The file is
+rewritten only after downsampling or sending. Nothing is fsynced, because no decision
+depends on metrics. Lines torn by a power cut are skipped.
 """
 
 from collections.abc import Iterable
@@ -17,20 +17,20 @@ FILE, FILE_MAX = "telemetry.jsonl", 1024 * 1024
 
 
 def load(path: Path) -> tuple[Entry, ...]:
-    """Return what an earlier start of the daemon left; nothing where that is unread."""
+    """Return the backlog of an earlier daemon run; empty if it is unreadable."""
     try:
         content = files.read(path, at_most=FILE_MAX) or b""
     except StoreError:
         return ()
-    told = (
+    parsed = (
         messages.read(messages.PAST, line, now=0.0) for line in content.split(b"\n")
     )
-    return tuple(Entry(each.workload, each.stretch) for each in told if each)
+    return tuple(Entry(each.workload, each.stretch) for each in parsed if each)
 
 
 def append(path: Path, entries: Iterable[Entry]) -> None:
-    """Add new ones; raise `StoreError` where the disk refuses."""
-    # A line before as well: the last one may be torn.
+    """Append entries; raise `StoreError` if the write fails."""
+    # Start with a newline, because the last line may be torn.
     lines = b"\n" + b"".join(each.line + b"\n" for each in entries)
     try:
         with path.open("ab") as file:
@@ -40,7 +40,7 @@ def append(path: Path, entries: Iterable[Entry]) -> None:
 
 
 def replace(path: Path, entries: Iterable[Entry]) -> None:
-    """Leave exactly these on disk; raise `StoreError` where it refuses."""
+    """Rewrite the file with these entries; raise `StoreError` if that fails."""
     content = b"".join(each.line + b"\n" for each in entries)
     if content:
         files.write(path, content)

@@ -1,8 +1,8 @@
-"""This device's own figures, from the text of /proc and /sys files; no extra process.
+"""System metrics of this device, read from /proc and /sys without a subprocess.
 
-Pure functions over that text; `read` is the thin part. What is told as a share of time
-is of the time since the reading before. A figure that the hardware does not offer is
-left out rather than made up.
+The parsers are pure functions; `read` does the I/O. Percentages of time cover the
+period since the previous reading. A metric that the hardware does not provide is
+omitted.
 """
 
 import os
@@ -14,15 +14,15 @@ from msgspec import Struct
 
 KIB = 1024
 MILLI = 1000.0
-SECTOR = 512  # bytes, whatever the disk says of itself (Documentation/block/stat.rst)
+SECTOR = 512  # bytes, whatever the disk reports (Documentation/block/stat.rst)
 HERE = Path("/")
 THERMAL = "sys/class/thermal/thermal_zone0/temp"
 COOLING = "sys/class/thermal"
 PI_THROTTLED = "sys/devices/platform/soc/soc:firmware/get_throttled"
 PI_NOW = 0xF
-"""Bits of a Raspberry Pi for this moment: weak power, capped, slowed down, hot."""
-COOLS_CPU = ("processor", "cpufreq")  # how kernels call what slows a processor down
-DIALLED = "ppp"  # interfaces of modems, which are no devices of their own
+"""Raspberry Pi flags for the current state: under-voltage, capped, throttled, hot."""
+COOLS_CPU = ("processor", "cpufreq")  # cooling devices that throttle the CPU
+DIALLED = "ppp"  # modem interfaces have no device entry in sysfs
 
 
 class CpuTime(Struct, frozen=True, kw_only=True):
@@ -33,7 +33,7 @@ class CpuTime(Struct, frozen=True, kw_only=True):
 
 
 class Reading(Struct, frozen=True, kw_only=True):
-    """What was read at one moment; ``cpu`` is kept for the next difference."""
+    """One sample of system metrics; ``cpu`` is the baseline for the next one."""
 
     cpu: CpuTime
     values: dict[str, float]
@@ -54,20 +54,20 @@ def cpu_percent(before: CpuTime, after: CpuTime) -> float:
 
 def parse_memory(meminfo: str) -> dict[str, float]:
     """Return used and total memory in bytes from /proc/meminfo."""
-    found = dict(line.split(":", 1) for line in meminfo.splitlines() if ":" in line)
-    total = int(found["MemTotal"].split()[0]) * KIB
-    available = int(found["MemAvailable"].split()[0]) * KIB
+    fields = dict(line.split(":", 1) for line in meminfo.splitlines() if ":" in line)
+    total = int(fields["MemTotal"].split()[0]) * KIB
+    available = int(fields["MemAvailable"].split()[0]) * KIB
     return {"mem_used_bytes": total - available, "mem_total_bytes": total}
 
 
 def parse_network(text: str) -> dict[str, tuple[int, int]]:
     """Return interface → bytes received and sent, from /proc/net/dev."""
-    found = {}
+    counts = {}
     for line in text.splitlines()[2:]:
         name, _, numbers = line.partition(":")
         words = numbers.split()
-        found[name.strip()] = int(words[0]), int(words[8])
-    return found
+        counts[name.strip()] = int(words[0]), int(words[8])
+    return counts
 
 
 def parse_written(diskstats: str, disks: Iterable[str]) -> int:
@@ -77,14 +77,16 @@ def parse_written(diskstats: str, disks: Iterable[str]) -> int:
     return sum(int(words[9]) * SECTOR for words in lines if words[2] in wanted)
 
 
-def traffic(counts: dict[str, tuple[int, int]], real: Iterable[str]) -> dict[str, int]:
-    """Return what went through the interfaces that lead out of this device.
+def traffic(
+    counts: dict[str, tuple[int, int]], physical: Iterable[str]
+) -> dict[str, int]:
+    """Return the bytes received and sent on the device's external interfaces.
 
-    What containers say to each other is none of it. Where there is no hardware, as in
-    a container or a lab, every interface but the loopback counts.
+    Traffic between containers is excluded. Without physical interfaces, as in a
+    container or a lab, every interface except loopback counts.
     """
-    outer = counts.keys() & set(real) or counts.keys() - {"lo"}
-    chosen = [counts[name] for name in outer]
+    external = counts.keys() & set(physical) or counts.keys() - {"lo"}
+    chosen = [counts[name] for name in external]
     return {
         "net_rx_bytes": sum(received for received, _ in chosen),
         "net_tx_bytes": sum(sent for _, sent in chosen),
@@ -92,26 +94,26 @@ def traffic(counts: dict[str, tuple[int, int]], real: Iterable[str]) -> dict[str
 
 
 def read(before: CpuTime | None, disk: Path, root: Path = HERE) -> Reading:
-    """Read this device; ``disk`` lies on the file system whose space is told."""
+    """Sample system metrics; ``disk`` is a path on the file system to measure."""
     cpu = parse_cpu((root / "proc/stat").read_text())
     values = parse_memory((root / "proc/meminfo").read_text())
     values["cpu_percent"] = cpu_percent(before, cpu) if before else 0.0
     values["load_1m"] = float((root / "proc/loadavg").read_text().split()[0])
     values["uptime_s"] = float((root / "proc/uptime").read_text().split()[0])
     values |= _space(disk) | _temperature(root) | throttling(root)
-    values |= _network(root) | _written(root)
+    values |= _network(root) | _disk_writes(root)
     return Reading(cpu=cpu, values=values)
 
 
 def _space(disk: Path) -> dict[str, float]:
     space = os.statvfs(disk)
-    found = {
+    values = {
         "disk_free_bytes": space.f_bavail * space.f_frsize,
         "disk_total_bytes": space.f_blocks * space.f_frsize,
     }
-    if not space.f_files:  # btrfs makes them as they are needed
-        return {**found}
-    return {**found, "inodes_free_percent": 100.0 * space.f_favail / space.f_files}
+    if not space.f_files:  # btrfs allocates inodes on demand
+        return {**values}
+    return {**values, "inodes_free_percent": 100.0 * space.f_favail / space.f_files}
 
 
 def _temperature(root: Path) -> dict[str, float]:
@@ -122,19 +124,19 @@ def _temperature(root: Path) -> dict[str, float]:
 
 
 def throttling(root: Path) -> dict[str, float]:
-    """Return whether something slows the processor down now, as 0 or 100 %."""
-    states = [each for each in _slowed(root) if each is not None]
+    """Return whether the CPU is throttled now, as 0 or 100 %."""
+    states = [each for each in _throttle_flags(root) if each is not None]
     return {"throttled_percent": 100.0 * any(states)} if states else {}
 
 
-def _slowed(root: Path) -> Iterator[bool | None]:
+def _throttle_flags(root: Path) -> Iterator[bool | None]:
     with suppress(OSError, ValueError):
         yield bool(int((root / PI_THROTTLED).read_text(), 16) & PI_NOW)
-    for each in (root / COOLING).glob("cooling_device*"):
+    for device in (root / COOLING).glob("cooling_device*"):
         with suppress(OSError, ValueError):
-            kind = (each / "type").read_text().lower()
+            kind = (device / "type").read_text().lower()
             if any(word in kind for word in COOLS_CPU):
-                yield int((each / "cur_state").read_text()) > 0
+                yield int((device / "cur_state").read_text()) > 0
 
 
 def _network(root: Path) -> dict[str, float]:
@@ -142,23 +144,23 @@ def _network(root: Path) -> dict[str, float]:
         counts = parse_network((root / "proc/net/dev").read_text())
     except OSError:
         return {}
-    real = [
+    physical = [
         name
         for name in counts
         if name.startswith(DIALLED)
         or (root / "sys/class/net" / name / "device").exists()
     ]
-    return {**traffic(counts, real)}
+    return {**traffic(counts, physical)}
 
 
-def _written(root: Path) -> dict[str, float]:
-    """Return what all disks took; a device without one tells nothing."""
+def _disk_writes(root: Path) -> dict[str, float]:
+    """Return the bytes written to all physical disks; empty if there is none."""
     try:
         disks = [each.name for each in (root / "sys/block").iterdir()]
-        real = [
+        physical = [
             name for name in disks if (root / "sys/block" / name / "device").exists()
         ]
         stats = (root / "proc/diskstats").read_text()
     except OSError:
         return {}
-    return {"disk_written_bytes": parse_written(stats, real)} if real else {}
+    return {"disk_written_bytes": parse_written(stats, physical)} if physical else {}

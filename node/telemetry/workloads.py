@@ -1,8 +1,8 @@
-"""Figures of the containers here: from /proc and their control groups, not from Podman.
+"""Container metrics, read from /proc and cgroups instead of from Podman.
 
-To ask Podman would start its service each time: 0.1 s of a processor for what a few
-small files say. Figures are of a workload: where a device runs two of its replicas,
-amounts are added, and the slower probe counts.
+Asking Podman would start its service each time: 0.1 s of CPU for the content of a few
+small files. Metrics are per workload: if a device runs two of its replicas, amounts are
+summed and the slower probe counts.
 """
 
 from collections.abc import Iterable, Mapping
@@ -19,43 +19,46 @@ SLOWEST = "probe_ms"
 
 
 class Usage(Struct, frozen=True, kw_only=True):
-    """What one container used until a moment; ``cpu`` in seconds of one core."""
+    """A container's CPU time up to ``at``, in seconds of one core."""
 
     at: float
     cpu: float
 
 
 class Known(Struct, frozen=True, kw_only=True):
-    """What others know of replicas, by slot."""
+    """Restart counts and health check durations of replicas, by slot."""
 
     restarts: Mapping[str, int] = field(default_factory=dict)
     probes: Mapping[str, float] = field(default_factory=dict)
-    """Seconds that each one's last health check took."""
+    """Seconds that each replica's last health check took."""
 
 
 class Workloads(Struct, kw_only=True):
-    """Reads them again and again; remembers the last reading for differences."""
+    """Samples container metrics, and keeps the last sample to compute CPU use."""
 
     cores: int
     root: Path = HERE
     _before: dict[str, Usage] = field(default_factory=dict)
 
     def read(
-        self, containers: Iterable[Container], known: Known, now: float
+        self, containers: Iterable[Container], health: Known, now: float
     ) -> dict[str, dict[str, float]]:
-        """Return ``deployment/workload`` → figures; ``now`` never jumps."""
-        found: dict[str, dict[str, float]] = {}
+        """Return ``deployment/workload`` → metrics; ``now`` is monotonic."""
+        metrics: dict[str, dict[str, float]] = {}
         before, self._before = self._before, {}
-        for each in containers:
-            if not each.is_running:
+        for container in containers:
+            if not container.is_running:
                 continue
-            values = self._read(each, before.get(each.life), now)
-            if each.slot in known.restarts:
-                values["restarts"] = known.restarts[each.slot]
-            if each.slot in known.probes:
-                values[SLOWEST] = known.probes[each.slot] * system.MILLI
-            add(found.setdefault(f"{each.deployment}/{each.workload}", {}), values)
-        return found
+            values = self._read(container, before.get(container.life), now)
+            if container.slot in health.restarts:
+                values["restarts"] = health.restarts[container.slot]
+            if container.slot in health.probes:
+                values[SLOWEST] = health.probes[container.slot] * system.MILLI
+            add(
+                metrics.setdefault(f"{container.deployment}/{container.workload}", {}),
+                values,
+            )
+        return metrics
 
     def _read(
         self, container: Container, before: Usage | None, now: float
@@ -63,7 +66,7 @@ class Workloads(Struct, kw_only=True):
         process = f"{self.root}/proc/{container.pid}"
         text = files.glance(f"{process}/cgroup")
         if container.id not in text:
-            return {}  # it ended, and its number is another's
+            return {}  # it exited, and its PID was reused
         groups = cgroups.folders(text)
         values = self._memory(groups) | self._written(groups) | self._network(process)
         cpu = self._cpu(groups)
@@ -76,31 +79,31 @@ class Workloads(Struct, kw_only=True):
         return values
 
     def _cpu(self, groups: Mapping[str, tuple[str, ...]]) -> float | None:
-        """Return the seconds of one core that it used since its start."""
+        """Return the CPU seconds that a container has used since it started."""
         if text := self._file(groups, "cpuacct", "cpuacct.usage"):
             return int(text) / cgroups.NANO
         used = cgroups.field(self._file(groups, "", "cpu.stat"), "usage_usec")
         return None if used is None else used / cgroups.MICRO
 
     def _memory(self, groups: Mapping[str, tuple[str, ...]]) -> dict[str, float]:
-        """Return what it has, without the files that the kernel would drop first."""
+        """Return a container's memory use, without inactive file cache."""
         for name, file, cached in (
             ("memory", "memory.usage_in_bytes", "total_inactive_file"),
             ("", "memory.current", "inactive_file"),
         ):
             if used := self._file(groups, name, file):
                 stat = self._file(groups, name, "memory.stat")
-                without = cgroups.field(stat, cached) or 0
-                return {"mem_used_bytes": max(0, int(used) - without)}
+                reclaimable = cgroups.field(stat, cached) or 0
+                return {"mem_used_bytes": max(0, int(used) - reclaimable)}
         return {}
 
     def _written(self, groups: Mapping[str, tuple[str, ...]]) -> dict[str, float]:
-        """Return what it wrote; version 1 does not know who wrote what was cached."""
+        """Return a container's disk writes; cgroup v1 cannot attribute cached ones."""
         text = self._file(groups, "", "io.stat")
         return {"disk_written_bytes": cgroups.written(text)} if text else {}
 
     def _network(self, process: str) -> dict[str, float]:
-        """Return its traffic; on the device's own network nobody tells it apart."""
+        """Return a container's traffic; with host networking it cannot be separated."""
         try:
             ours = Path(f"{self.root}/proc/self/ns/net").readlink()
             is_own = Path(f"{process}/ns/net").readlink() != ours
@@ -117,8 +120,8 @@ class Workloads(Struct, kw_only=True):
         return next(filter(None, texts), "")
 
 
-def add(to: dict[str, float], values: Mapping[str, float]) -> None:
-    """Add the figures of one replica to those of its workload."""
+def add(totals: dict[str, float], values: Mapping[str, float]) -> None:
+    """Add one replica's metrics to its workload's totals."""
     for key, value in values.items():
-        before = to.get(key, 0.0)
-        to[key] = max(before, value) if key == SLOWEST else before + value
+        before = totals.get(key, 0.0)
+        totals[key] = max(before, value) if key == SLOWEST else before + value

@@ -53,7 +53,7 @@ def test_names_get_a_mark_of_their_own():
         (b'{"Temp C": 1}', "begin with a letter"),
         (b'{"<script>": 1}', "begin with a letter"),
         (b'{"\\u001b[31m": 1}', r"'\x1b[31m'"),
-        (b'{"queue_max": 1}', "lowest and highest"),
+        (b'{"queue_max": 1}', "reserved for min and max"),
         (str({f"a{n}": 1 for n in range(33)}).replace("'", '"').encode(), "too many"),
     ],
 )
