@@ -1,1 +1,1 @@
-"""Open this to change how the logs of containers are read on their device."""
+"""Reads container logs and the device's event log for `edgectl logs`."""

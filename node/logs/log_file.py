@@ -1,9 +1,9 @@
-"""One container's log, read on from file to file.
+"""Reads one container's log across log rotations.
 
-Its monitor begins a new file when one is full, and throws the old one away. Whoever
-reads holds it open, so that nothing is lost while the way to the operator is slower
-than the program, up to `HELD` files. A place in a log (`mark`) names its file by the
-time of its first line, and so means the same after a restart of anybody.
+conmon starts a new file when one is full and deletes the old one. The reader keeps up
+to `OPEN_FILES_MAX` files open, so no lines are lost while the link to the operator is
+slower than the container. A cursor (``mark``) identifies its file by the time of the
+first line, so it stays valid after a restart of either side.
 """
 
 import os
@@ -14,40 +14,39 @@ from node.containers.logs.log_folders import OLDER, PRESENT
 from node.logs.open_file import BLOCK, OpenFile
 
 HELD = 8
-"""Files that are held open; all but the newest take room on the disk that nobody
-sees."""
+"""Files kept open. All but the newest are deleted, yet still take disk space."""
 
 
 class LogFile:
-    """The log at one path; `close` it after use."""
+    """Reads the rotating log at one path; `close` it after use."""
 
     def __init__(self, path: Path) -> None:
-        """Open what is there, to be read from its beginning."""
+        """Open the existing files, positioned at the start."""
         self._path = path
         self._files: list[OpenFile] = []
         self.has_gap = False
-        """Whether lines are missing before what is read next."""
+        """Whether lines were lost before the next read."""
         for ending in (OLDER, PRESENT, ""):
             self._add(path.with_name(f"{path.name}{ending}"))
 
     def look(self) -> None:
-        """Hold the file that is there now, if it is a new one."""
+        """Open the current file if the log has rotated."""
         self._add(self._path)
         if len(self._files) > HELD:
             self._drop(1)
             self.has_gap = True
 
     def close(self) -> None:
-        """Let go of all files."""
+        """Close all files."""
         self._drop(len(self._files))
 
     @property
     def mark(self) -> str:
-        """Return the place up to which it was read, "" in a log without a line."""
+        """Return the cursor of the read position, or "" if the log is empty."""
         return self._files[0].mark if self._files else ""
 
     def resume(self, mark: str) -> None:
-        """Go on behind a mark; what was thrown away since is a gap."""
+        """Continue after a cursor; set ``has_gap`` if its file is gone."""
         for index, file in enumerate(self._files):
             if file.resume(mark):
                 self._drop(index)
@@ -55,31 +54,31 @@ class LogFile:
         self.has_gap = True
 
     def skip_to_last(self, lines: int) -> None:
-        """Go on with the last so many lines."""
+        """Seek to the last ``lines`` lines."""
         for index in reversed(range(len(self._files))):
-            is_enough, found = self._files[index].skip_to_last(lines)
+            is_enough, count = self._files[index].skip_to_last(lines)
             if is_enough:
                 self._drop(index)
                 return
-            lines -= found
+            lines -= count
 
     def skip_before(self, at: int) -> None:
-        """Go on with the first line that was written then or later."""
+        """Seek to the first line written at ``at`` or later."""
         while self._files and self._files[0].skip_before(at) and len(self._files) > 1:
             self._drop(1)
 
     def end_here(self) -> None:
-        """Have reading end with what is there now."""
+        """Stop reading at the current end of the log."""
         for file in self._files:
             file.end = file.size
 
     def read(self, at_most: int = BLOCK) -> bytes:
-        """Return the next whole records, b"" where there are none yet."""
+        """Return the next complete records, or b"" if there are none yet."""
         while self._files:
             content = self._files[0].read(at_most)
             if content or len(self._files) == 1:
                 return content
-            self._drop(1)  # nobody writes to it: there is a newer one
+            self._drop(1)  # finished: a newer file exists
         return b""
 
     def _add(self, path: Path) -> None:

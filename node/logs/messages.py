@@ -1,8 +1,8 @@
-"""What a device answers who reads its logs.
+"""The messages in which a device streams logs to an operator.
 
-It passes records on as they are in its files, packed: to take them apart is work for
-the operator's machine. Readers pass over fields that they do not know. A message has
-its length in front, for a call's stream is bytes without borders.
+Records are sent compressed but unparsed; the operator's machine parses them. Readers
+ignore unknown fields. Each message has a length prefix, because a remote call is a
+plain byte stream.
 """
 
 import zlib
@@ -12,9 +12,9 @@ import msgspec
 from edge.errors import WireError
 
 OWN = "edge-node"
-"""The source that is the device itself."""
+"""The source name of the device's own event log."""
 RECORDS_MAX = 256 * 1024
-"""Bytes of records in one message, unpacked."""
+"""Uncompressed bytes of records in one message."""
 FASTEST = 1
 LENGTH_BYTES = 4
 MESSAGE_MAX = 2 * RECORDS_MAX
@@ -23,20 +23,20 @@ MESSAGE_MAX = 2 * RECORDS_MAX
 class LogPiece(
     msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, tag="piece"
 ):
-    """The next records of one source."""
+    """The next log records of one source."""
 
     source: str
-    """Names a container, also among those of one replica, or the device itself."""
+    """Identifies a container, even among those of one replica, or the device."""
     slot: str = ""
-    """The replica that it is, "" for the device itself."""
+    """The container's replica slot, or "" for the device's own log."""
     mark: str = ""
     packed: bytes = b""
     has_gap: bool = False
-    """Whether lines before these were thrown away before anybody read them."""
+    """Whether earlier lines were rotated away before they were read."""
 
 
 class Pause(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, tag="pause"):
-    """All that is there has been sent; ``now`` is the device's clock."""
+    """All existing records have been sent; ``now`` is the device's time."""
 
     now: float
 
@@ -47,55 +47,54 @@ _MESSAGES = msgspec.msgpack.Decoder(Message)
 
 
 def packed(records: bytes) -> bytes:
-    """Return records as they travel."""
+    """Compress records for sending."""
     return zlib.compress(records, FASTEST) if records else b""
 
 
-def unpacked(piece: LogPiece) -> bytes:
-    """Return the records of a piece; raise `WireError` for a bomb."""
-    if not piece.packed:
+def unpacked(chunk: LogPiece) -> bytes:
+    """Return a chunk's records; raise `WireError` if invalid or too large."""
+    if not chunk.packed:
         return b""
-    unpacking = zlib.decompressobj()
+    decompressor = zlib.decompressobj()
     try:
-        found = unpacking.decompress(piece.packed, RECORDS_MAX)
+        records = decompressor.decompress(chunk.packed, RECORDS_MAX)
     except zlib.error as error:
         raise WireError(f"cannot unpack a log: {error}") from error
-    if not unpacking.eof:
+    if not decompressor.eof:
         raise WireError("cannot unpack a log: a device sent too much at once")
-    return found
+    return records
 
 
-def encode(said: Message) -> bytes:
-    """Return an answer as bytes of the stream."""
-    body = _ENCODER.encode(said)
+def encode(message: Message) -> bytes:
+    """Encode a message with its length prefix."""
+    body = _ENCODER.encode(message)
     return len(body).to_bytes(LENGTH_BYTES, "big") + body
 
 
 class Messages:
-    """Puts the answers together again."""
+    """Reassembles log messages from a byte stream."""
 
     def __init__(self) -> None:
-        """Begin between two of them."""
-        self._rest = b""
+        self._buffer = b""
 
     def add(self, content: bytes) -> tuple[Message, ...]:
-        """Return what is whole by now; raise `WireError` for nonsense."""
-        found, rest = [], self._rest + content
+        """Return the messages that these bytes complete, or raise `WireError`."""
+        decoded, rest = [], self._buffer + content
         while len(rest) >= LENGTH_BYTES:
             end = LENGTH_BYTES + int.from_bytes(rest[:LENGTH_BYTES], "big")
             if end > MESSAGE_MAX:
                 raise WireError("cannot read a log: a device sent too much at once")
             if len(rest) < end:
                 break
-            found.append(_read(rest[LENGTH_BYTES:end]))
+            decoded.append(_decode(rest[LENGTH_BYTES:end]))
             rest = rest[end:]
-        self._rest = rest
-        return tuple(found)
+        self._buffer = rest
+        return tuple(decoded)
 
 
-def _read(body: bytes) -> Message:
+def _decode(body: bytes) -> Message:
     try:
-        found: Message = _MESSAGES.decode(body)
+        message: Message = _MESSAGES.decode(body)
     except (msgspec.MsgspecError, UnicodeError, RecursionError) as error:
         raise WireError(f"cannot read a log: {error}") from error
-    return found
+    return message

@@ -1,4 +1,4 @@
-"""One open file of a log: finds places in it, and reads whole records."""
+"""One open log file: seeks by line count or time, and reads complete records."""
 
 import os
 from pathlib import Path
@@ -9,37 +9,37 @@ from node.logs import records
 
 BLOCK = 64 * 1024
 RECORD_MAX = 16 * 1024
-"""Bytes; a monitor reads 8 KiB at a time. What is longer, a power cut left there."""
+"""Bytes. conmon reads 8 KiB at a time, so anything longer is left from a power cut."""
 HEAD = 35
-"""Bytes that name a file: the time of its first line."""
+"""Leading bytes that identify a file: the timestamp of its first line."""
 
 
 class OpenFile(Struct):
-    """A file descriptor, and how far it was read."""
+    """A log file's descriptor and read offset."""
 
     number: int
     offset: int = 0
     end: int | None = None
-    """Where reading ends, None while it goes on with what is written."""
+    """Offset at which reading stops, or None to follow new writes."""
 
     @property
     def size(self) -> int:
-        """Return the bytes in it."""
+        """Return the file's size in bytes."""
         return os.fstat(self.number).st_size
 
     @property
     def mark(self) -> str:
-        """Return the name of the place up to which it was read, "" for an empty one."""
+        """Return the cursor of the read position, or "" if the file is empty."""
         head = os.pread(self.number, HEAD, 0).decode("ascii", "replace")
         return f"{head} {self.offset}" if head else ""
 
     def is_at(self, path: Path) -> bool:
-        """Return whether it is the file of that name; no other has its number now."""
-        there, here = path.stat(), os.fstat(self.number)
-        return (there.st_ino, there.st_dev) == (here.st_ino, here.st_dev)
+        """Return whether ``path`` is this file; an open file's inode is not reused."""
+        on_disk, opened = path.stat(), os.fstat(self.number)
+        return (on_disk.st_ino, on_disk.st_dev) == (opened.st_ino, opened.st_dev)
 
     def resume(self, mark: str) -> bool:
-        """Go on at a mark, if it is one of this file."""
+        """Seek to a cursor; return False if it belongs to another file."""
         head, _, offset = mark.rpartition(" ")
         is_here = bool(head) and self.mark.startswith(f"{head} ")
         if is_here and offset.isdecimal() and int(offset) <= self.size:
@@ -48,32 +48,32 @@ class OpenFile(Struct):
         return False
 
     def skip_to_last(self, lines: int) -> tuple[bool, int]:
-        """Go on with the last lines; return whether there are so many, and how many."""
-        found, position, rest = 0, self.size, b""
+        """Seek to the last lines; return whether there are enough, and their count."""
+        count, position, rest = 0, self.size, b""
         while position > 0:
             start = max(0, position - BLOCK)
             content = os.pread(self.number, position - start, start) + rest
             # Its first record may have begun in the block before.
             cut = (content.find(b"\n") + 1 or len(content)) if start else 0
-            at, more = records.last(content[cut:], lines - found)
-            found += more
+            at, more = records.last(content[cut:], lines - count)
+            count += more
             if at:
                 self.offset = start + cut + at
-                return True, found
+                return True, count
             position, rest = start, content[:cut][:RECORD_MAX]
         self.offset = 0
-        return False, found
+        return False, count
 
     def skip_before(self, at: int) -> bool:
-        """Skip lines until one of that time or later; return whether all are older.
+        """Seek to the first line at ``at`` or later; return whether all are older.
 
-        By halves, as times rise: where a clock was set back, it may be another line.
+        This is a binary search, so it may find another line if the clock was set back.
         """
         low, high = 0, self.size
         while high - low > BLOCK:
             middle = (low + high) // 2
-            found = self._first_after(middle, at=0)
-            if found is None or found[1] < at:
+            record = self._first_after(middle, at=0)
+            if record is None or record[1] < at:
                 low = middle
             else:
                 high = middle
@@ -82,7 +82,7 @@ class OpenFile(Struct):
         return first is None
 
     def read(self, at_most: int) -> bytes:
-        """Return the next whole records, b"" where there are none yet."""
+        """Return the next complete records, or b"" if there are none yet."""
         if self.end is not None:
             at_most = min(at_most, self.end - self.offset)
         content = os.pread(self.number, at_most, self.offset)
@@ -93,15 +93,15 @@ class OpenFile(Struct):
         return content[:whole]
 
     def _first_after(self, start: int, at: int) -> tuple[int, int] | None:
-        """Return place and time of the first record behind ``start`` that is so new."""
-        place, rest, is_whole = start, b"", start == 0
-        while content := os.pread(self.number, BLOCK, place + len(rest)):
+        """Return offset and time of the first record after ``start`` from ``at`` on."""
+        offset, rest, is_whole = start, b"", start == 0
+        while content := os.pread(self.number, BLOCK, offset + len(rest)):
             *lines, rest = (rest + content).split(b"\n")
             for line in lines:
                 record = records.read(line) if is_whole else None
                 if record is not None and record.at >= at:
-                    return place, record.at
-                place, is_whole = place + len(line) + 1, True
+                    return offset, record.at
+                offset, is_whole = offset + len(line) + 1, True
             if len(rest) > RECORD_MAX:
-                place, rest = place + len(rest), b""
+                offset, rest = offset + len(rest), b""
         return None

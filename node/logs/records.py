@@ -1,18 +1,18 @@
-"""What a container's monitor (conmon) writes: one record for each line, or part of one.
+"""Parses conmon's container log format: one record per line or partial line.
 
 ``2026-01-02T03:04:05.123456789+01:00 stdout F listening on :80``
 
-The time is the device's own. ``F`` ends a line; ``P`` is a part that goes on in the
-next record of that stream, as a line may be longer than 8 KiB, or have no end so far.
-What a power cut or a full disk left of a record is none.
+The time is the device's. ``F`` ends a line. ``P`` marks a partial line that continues
+in that stream's next record, because it is over 8 KiB or not yet terminated. A record
+truncated by a power cut or a full disk is ignored.
 """
 
 from datetime import UTC, datetime
 from functools import lru_cache
 from typing import NamedTuple
 
-SECONDS = 19  # characters of a time up to its seconds
-ZONE = 6  # characters at its end
+SECONDS = 19  # characters of a timestamp up to the seconds
+ZONE = 6  # characters of the UTC offset
 PARTS = 4
 BILLION = 1_000_000_000
 
@@ -29,7 +29,7 @@ class Record(NamedTuple):
 
 
 def read(line: bytes) -> Record | None:
-    """Return what a line of a log file says, None for a damaged one."""
+    """Parse one line of a log file; return None if it is damaged."""
     parts = line.split(b" ", PARTS - 1)
     if len(parts) < PARTS or parts[2] not in {b"F", b"P"}:
         return None
@@ -41,8 +41,8 @@ def read(line: bytes) -> Record | None:
 
 
 def moment(stamp: bytes) -> int | None:
-    """Return nanoseconds since the epoch, None for what is no time."""
-    whole = _second(stamp[:SECONDS], stamp[-ZONE:])
+    """Return nanoseconds since the epoch, or None for an invalid timestamp."""
+    whole = _parse_seconds(stamp[:SECONDS], stamp[-ZONE:])
     fraction = stamp[SECONDS + 1 : -ZONE]
     if whole is None or not fraction.isdigit():
         return None
@@ -50,8 +50,8 @@ def moment(stamp: bytes) -> int | None:
 
 
 @lru_cache(maxsize=8)
-def _second(start: bytes, zone: bytes) -> int | None:
-    """Return a whole second; thousands of lines have the same one."""
+def _parse_seconds(start: bytes, zone: bytes) -> int | None:
+    """Parse the whole seconds; cached, because thousands of lines share them."""
     try:
         return int(datetime.fromisoformat((start + zone).decode("ascii")).timestamp())
     except (ValueError, OverflowError):
@@ -59,24 +59,24 @@ def _second(start: bytes, zone: bytes) -> int | None:
 
 
 def written(at: float, text: str) -> bytes:
-    """Return a record of our own, as a monitor would write it to stdout."""
+    """Format a line as conmon would record it for stdout."""
     whole = datetime.fromtimestamp(int(at), UTC).strftime("%Y-%m-%dT%H:%M:%S")
     fraction = int(at % 1 * BILLION)
     return f"{whole}.{fraction:09}+00:00 stdout F {text}\n".encode()
 
 
 def last(content: bytes, lines: int) -> tuple[int, int]:
-    """Return where the last so many lines begin, and how many of them were found.
+    """Return the offset of the last ``lines`` lines, and how many were found.
 
-    0 means that more of a line, or further lines, may stand before this content.
+    Offset 0 means that more lines, or the start of one, may precede this content.
     """
-    found, start = 0, len(content)
+    count, start = 0, len(content)
     while start > 0:
         begin = content.rfind(b"\n", 0, start - 1) + 1
         record = read(content[begin : start - 1])
         if record is not None and record.is_end:
-            if found == lines:
+            if count == lines:
                 break
-            found += 1
+            count += 1
         start = begin
-    return start, found
+    return start, count

@@ -1,7 +1,7 @@
-"""Finds the logs on this device: of its containers, and its own.
+"""Finds the logs on this device: those of its containers, and its event log.
 
-Containers are those of the daemon's last look, and their files are read themselves, so
-that a Podman which hangs or is busy keeps nobody from reading why.
+It uses the daemon's last container list and reads the files directly, so logs stay
+readable while Podman hangs or is busy.
 """
 
 from collections.abc import Callable, Iterable
@@ -21,99 +21,101 @@ from node.logs.messages import OWN
 from node.logs.records import BILLION
 
 THEIRS = "userdata/ctr.log"
-"""A container's log in the folder that Podman has for it."""
+"""A container's log within Podman's own folder for that container."""
 ID_DIGITS = 12
 
 
 class OwnLog:
-    """The device's events, from one on."""
+    """Reads the device's event journal as if it were a container log."""
 
     def __init__(self, journal: Journal) -> None:
-        """Begin with the oldest that is kept."""
+        """Start at the oldest stored event."""
         self.has_gap = False
         self._journal = journal
-        self._read = 0
+        self._position = 0
         self._end: int | None = None
 
     @property
     def mark(self) -> str:
-        """Return the number of the last event that was read."""
-        return str(self._read)
+        """Return the sequence number of the last event read."""
+        return str(self._position)
 
     def look(self) -> None:
-        """Nothing is thrown away while it is read."""
+        """Do nothing: the journal does not rotate under a reader."""
 
     def close(self) -> None:
-        """Nothing is open."""
+        """Do nothing: no files are open."""
 
     def resume(self, mark: str) -> None:
-        """Go on behind a mark."""
-        self._read = int(mark) if mark.isdecimal() else 0
+        """Continue after a cursor."""
+        self._position = int(mark) if mark.isdecimal() else 0
 
     def skip_to_last(self, lines: int) -> None:
-        """Go on with the last so many events."""
-        self._read = max(self._read, self._journal.newest - lines)
+        """Seek to the last ``lines`` events."""
+        self._position = max(self._position, self._journal.newest - lines)
 
     def skip_before(self, at: int) -> None:
-        """Go on with the first event of that time or later."""
+        """Seek to the first event at ``at`` or later."""
         old = takewhile(lambda each: each.at * BILLION < at, self._journal.events)
-        self._read = max([self._read, *(each.seq for each in old)])
+        self._position = max([self._position, *(each.seq for each in old)])
 
     def end_here(self) -> None:
-        """Have reading end with what is there now."""
+        """Stop reading at the newest current event."""
         self._end = self._journal.newest
 
     def read(self) -> bytes:
-        """Return the next events, b"" where there are none yet."""
-        if self._read >= self._journal.newest:
+        """Return the next events as log records, or b"" if there are none yet."""
+        if self._position >= self._journal.newest:
             return b""
         newer = [e for e in self._journal.events if self._is_next(e)]
-        self._read = max([self._read, *(each.seq for each in newer)])
-        return b"".join(records.written(each.at, _said(each)) for each in newer)
+        self._position = max([self._position, *(each.seq for each in newer)])
+        return b"".join(records.written(each.at, _format_event(each)) for each in newer)
 
     def _is_next(self, event: Event) -> bool:
-        return event.seq > self._read and (self._end is None or event.seq <= self._end)
+        return event.seq > self._position and (
+            self._end is None or event.seq <= self._end
+        )
 
 
-def _said(event: Event) -> str:
-    """Return an event as one line, whoever wrote its words."""
+def _format_event(event: Event) -> str:
+    """Format an event as a single line, even if its text has line breaks."""
     words = " ".join(filter(None, (event.kind, event.subject, event.text)))
     return words.replace("\n", " ")
 
 
 class Log(Protocol):
-    """What can be read on: a container's log, or the device's own."""
+    """A seekable reader of a container's log or of the device's event log."""
 
     has_gap: bool
 
     @property
     def mark(self) -> str:
-        """Return the place up to which it was read."""
+        """Return the cursor of the read position."""
 
     def look(self) -> None:
-        """Hold what would be thrown away before it is read."""
+        """Open rotated files before they are deleted."""
 
     def close(self) -> None:
-        """Let go of everything."""
+        """Close all files."""
 
     def resume(self, mark: str) -> None:
-        """Go on behind a mark."""
+        """Continue after a cursor."""
 
     def skip_to_last(self, lines: int) -> None:
-        """Go on with the last so many lines."""
+        """Seek to the last ``lines`` lines."""
 
     def skip_before(self, at: int) -> None:
-        """Go on with the first line of that time (nanoseconds) or later."""
+        """Seek to the first line at ``at`` (nanoseconds) or later."""
 
     def end_here(self) -> None:
-        """Have reading end with what is there now."""
+        """Stop reading at the current end of the log."""
 
     def read(self) -> bytes:
-        """Return the next records, b"" where there are none yet."""
+        """Return the next records, or b"" if there are none yet."""
 
 
 class LogSource(Struct, frozen=True, kw_only=True):
-    """A log that is there."""
+    """An available log, and the function that opens it."""
 
     name: str
     slot: str
@@ -121,33 +123,33 @@ class LogSource(Struct, frozen=True, kw_only=True):
 
 
 class Shelf(Struct, frozen=True, kw_only=True):
-    """Where the logs of this device are."""
+    """Locates the logs of this device."""
 
     containers: Callable[[], Iterable[Container]]
-    """Returns what runs here, by the last look."""
+    """Returns the last observed containers."""
     journal: Journal
     store: Path
     """The folder in which Podman keeps containers."""
     folders: Folders
 
     def find(self, slot: str = "") -> tuple[LogSource, ...]:
-        """Return the logs of a replica's containers, or all there are."""
+        """Return the logs of one replica's containers, or all logs."""
         if slot:
-            here = [each for each in self.containers() if each.slot == slot]
-            return tuple(filter(None, map(self._source, here)))
+            matching = [each for each in self.containers() if each.slot == slot]
+            return tuple(filter(None, map(self._source, matching)))
         own = LogSource(name=OWN, slot="", open=lambda: OwnLog(self.journal))
         return (own, *filter(None, map(self._source, self.containers())))
 
     def _source(self, container: Container) -> LogSource | None:
-        # One that is made anew under its name writes on in the same file.
+        # A container recreated under the same name appends to the same file.
         for folder in map(Path, self.folders):
             for path in folder.glob(log_config.pattern(container.name)):
-                return _of(container, container.name, path)
+                return _file_source(container, container.name, path)
         # An earlier release left the log where Podman keeps the container.
         for path in self.store.glob(f"*-containers/{container.id}/{THEIRS}"):
-            return _of(container, container.id[:ID_DIGITS], path)
+            return _file_source(container, container.id[:ID_DIGITS], path)
         return None
 
 
-def _of(container: Container, name: str, path: Path) -> LogSource:
+def _file_source(container: Container, name: str, path: Path) -> LogSource:
     return LogSource(name=name, slot=container.slot, open=lambda: LogFile(path))
