@@ -1,1 +1,1 @@
-"""Open this to change the dashboard: what people see of the fleet in a browser."""
+"""The read-only web dashboard that shows the fleet in a browser."""

@@ -1,8 +1,8 @@
-"""The certificate that browsers are shown: the operator's, taken up as it is renewed.
+"""Serves the dashboard with the operator's TLS certificate, reloading it on renewal.
 
-Devices and `edgectl` know the hub by its own authority, which no browser does. So pages
-for phones and walls have an address and a certificate of their own: from Let's Encrypt,
-or from wherever a company has its own.
+Devices and `edgectl` trust the hub through the fleet's CA, which browsers do not know.
+The shared dashboard therefore has its own address and certificate, from Let's Encrypt
+or a company CA.
 """
 
 import asyncio
@@ -22,62 +22,62 @@ CERTIFICATE, KEY = "dashboard.pem", "dashboard.key"
 """Files in the hub's folder."""
 FILE_MAX = 64 * 1024  # bytes; a chain of four has about 8,000
 LOOK_EVERY = 30.0
-"""Seconds until a renewed certificate is shown."""
+"""Seconds between checks for a renewed certificate."""
 PORT = 443
 
 
 def take(folder: Path, certificate: Path, key: Path, now: float) -> float:
-    """Put a certificate and its key into the hub's folder; return when it ends.
+    """Copy a certificate and its key into the hub's folder; return its expiry.
 
     Raises `ConfigError` and changes nothing if browsers could not use them.
     """
     _load(_context(), certificate, key)
-    found = {
+    contents = {
         each: files.read(each, at_most=FILE_MAX) or b"" for each in (certificate, key)
     }
-    ends_at = tls.validity(found[certificate]).not_after
-    if ends_at <= now:
-        raise ConfigError(f"cannot use {certificate}: it has ended; renew it first")
-    files.write(folder / KEY, found[key])
-    files.write(folder / CERTIFICATE, found[certificate])
-    return ends_at
+    expires_at = tls.validity(contents[certificate]).not_after
+    if expires_at <= now:
+        raise ConfigError(f"cannot use {certificate}: it has expired; renew it first")
+    files.write(folder / KEY, contents[key])
+    files.write(folder / CERTIFICATE, contents[certificate])
+    return expires_at
 
 
 async def serve(
     application: Application,
     settings: Settings,
     counters: Counter[str],
-    say: Callable[[str], None],
+    log: Callable[[str], None],
 ) -> None:
-    """Serve browsers as soon as there is a certificate, until cancelled."""
-    context, said = _context(), ""
-    while problem := _problem(context, settings.state):
-        if problem != said:
-            say(f"{problem}; phones and walls see nothing until then")
-        said = problem
+    """Serve the dashboard until cancelled, once a certificate is available."""
+    context, logged = _context(), ""
+    while problem := _try_load(context, settings.state):
+        if problem != logged:
+            log(f"{problem}; the shared dashboard is off until then")
+        logged = problem
         await asyncio.sleep(LOOK_EVERY)
     port = urlsplit(settings.dashboard).port or PORT
     listening = server.bind(settings.api.host, port)
     async with server.serving(application, listening, context, counters):
-        say(f"showing the fleet at {settings.dashboard}")
-        await _renew(context, settings.state, say)
+        log(f"serving the dashboard at {settings.dashboard}")
+        await _reload_on_change(context, settings.state, log)
 
 
-async def _renew(
-    context: ssl.SSLContext, folder: Path, say: Callable[[str], None]
+async def _reload_on_change(
+    context: ssl.SSLContext, folder: Path, log: Callable[[str], None]
 ) -> None:
-    """Show a newer certificate once it is there; a broken one changes nothing."""
-    shown = _stamp(folder)
+    """Reload the certificate when its files change; keep the old one on error."""
+    loaded = _mtimes(folder)
     while True:
         await asyncio.sleep(LOOK_EVERY)
-        found = _stamp(folder)
-        if found != shown:
-            shown = found
-            say(_problem(context, folder) or "browsers are shown a new certificate")
+        current = _mtimes(folder)
+        if current != loaded:
+            loaded = current
+            log(_try_load(context, folder) or "reloaded the dashboard certificate")
 
 
-def _problem(context: ssl.SSLContext, folder: Path) -> str:
-    """Take up the certificate in the hub's folder; return why not, or ""."""
+def _try_load(context: ssl.SSLContext, folder: Path) -> str:
+    """Load the certificate from the hub's folder; return the error, or ""."""
     try:
         _load(context, folder / CERTIFICATE, folder / KEY)
     except ConfigError as error:
@@ -101,18 +101,17 @@ def _load(context: ssl.SSLContext, certificate: Path, key: Path) -> None:
 
 
 def _no_password() -> str:
-    """Answer instead of a person: OpenSSL would ask at the terminal."""
+    """Return an empty passphrase, so that OpenSSL does not prompt for one."""
     return ""
 
 
 def _context() -> ssl.SSLContext:
-    """Return a context for browsers, old televisions among them."""
+    """Return a TLS context that also allows TLS 1.2, for old televisions."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.minimum_version = ssl.TLSVersion.TLSv1_2
     return context
 
 
-def _stamp(folder: Path) -> tuple[int, ...]:
-    """Return what changes when the files do."""
+def _mtimes(folder: Path) -> tuple[int, ...]:
     paths = (folder / name for name in (CERTIFICATE, KEY))
     return tuple(each.stat().st_mtime_ns for each in paths if each.exists())

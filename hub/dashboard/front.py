@@ -1,4 +1,4 @@
-"""The dashboard of a running hub: what its pages are made from, and who gets them."""
+"""Connects the dashboard to a running hub: its data source and its two listeners."""
 
 import asyncio
 from collections.abc import Callable
@@ -16,37 +16,37 @@ from hub.intake.writer import Desk
 from hub.settings import Settings
 
 EVENTS_SEEN = 1000
-"""The newest events that pages may tell of."""
+"""Number of newest events that are available to the pages."""
 
 
 class Front:
-    """Shows the fleet to operators beside the API, and to visitors at their address."""
+    """Serves the dashboard to operators on the API port, and to link holders."""
 
-    def __init__(self, desk: Desk, api: Api, word: Word) -> None:
-        """Add the pages to what the API answers."""
+    def __init__(self, desk: Desk, api: Api, info: Word) -> None:
+        """Add the dashboard's routes to the API."""
         self._desk = desk
-        self._word = word
-        self._dashboard = Dashboard(show, self._fold, api.poll, desk.clock)
+        self._info = info
+        self._dashboard = Dashboard(show, self._take_snapshot, api.poll, desk.clock)
         api.app.router.routes += self._dashboard.routes(api.guarded)
 
-    async def receive(self, settings: Settings, say: Callable[[str], None]) -> None:
-        """Serve phones and walls, if they have an address here, until cancelled."""
+    async def receive(self, settings: Settings, log: Callable[[str], None]) -> None:
+        """Serve the shared dashboard, if it is configured, until cancelled."""
         if not settings.dashboard:
             return
-        flood, clock = Buckets(rate=FLOOD), asyncio.get_running_loop().time
-        visitors = Visitors(self._desk, self._dashboard, flood, clock)
+        rate_limits, clock = Buckets(rate=FLOOD), asyncio.get_running_loop().time
+        visitors = Visitors(self._desk, self._dashboard, rate_limits, clock)
         counters = self._desk.backlog.counters
-        await certificate.serve(visitors.app, settings, counters, say)
+        await certificate.serve(visitors.app, settings, counters, log)
 
-    async def _fold(self) -> Picture:
+    async def _take_snapshot(self) -> Picture:
         now = self._desk.clock()
-        backdrop = Backdrop(
-            version=self._word.version,
-            url=self._word.url,
+        extras = Backdrop(
+            version=self._info.version,
+            url=self._info.url,
             hubs=self._desk.hubs,
             zone=datetime.fromtimestamp(now, UTC).astimezone().tzinfo or UTC,
             events=await self._desk.archive.events(None, EVENTS_SEEN),
             alerts=self._desk.alerts.alerts,
             measurements=self._desk.history,
         )
-        return picture.fold(self._desk.state, backdrop, now)
+        return picture.fold(self._desk.state, extras, now)

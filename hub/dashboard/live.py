@@ -1,9 +1,9 @@
-"""What changes on a page, told to every browser that shows it.
+"""Live page updates, pushed to browsers as server-sent events (SSE).
 
-However many look, the fleet is folded once and each page is made once for all of them:
-when something changed, once a second at most, and never for more than a tenth of the
-time. A browser gets the parts that are new since it was told last, as server-sent
-events: ``event: part``, the data is one element with its id.
+Each page is rendered once for all its viewers: when the fleet has changed, at most once
+a second, and for at most a tenth of the time. A browser gets the parts that changed
+since its last update, each as ``event: part`` with one HTML element, identified by its
+ID, as data.
 """
 
 import asyncio
@@ -14,98 +14,98 @@ from dataclasses import dataclass, field
 from hub.api.polling import LOOK_EVERY, REST, Poll
 
 EVERY = 1.0
-"""Seconds between two looks, at least: people read no faster."""
+"""Seconds between two renders of a page; people cannot read faster."""
 FOLLOWERS_MAX = 500
-"""Browsers at a time; each holds a connection, and a proxy before the hub two."""
+"""Concurrent browsers. Each holds one connection, or two with a proxy in front."""
 QUIET = b": nothing new\n\n"
-"""Said now and then, so that both ends notice when the other is gone."""
+"""Sent periodically, so that each end notices when the other is gone."""
 
 GONE = b"event: gone\ndata: the page\n\n"
-"""The last word where there is no such page any more, as of an ended deployment."""
+"""The final event when a page no longer exists, such as a deleted deployment's."""
 
 Parts = Mapping[str, str]
-"""Id → the element as it stands in the page; none where the page is gone."""
+"""Element ID → its HTML; empty if the page no longer exists."""
 Look = Callable[[str, str], Awaitable[Parts]]
-"""Makes the parts of the page at a path, with a query."""
+"""Renders the live parts of the page for a path and query."""
 
 
 @dataclass(slots=True)
 class LivePage:
-    """One page with its filters, as all see it who look at it."""
+    """The render state of one page and query, shared by all its viewers."""
 
     round: int = 0
-    """How often it was made."""
+    """How many times the page has been rendered."""
     parts: dict[str, tuple[int, str]] = field(default_factory=dict)
-    """Id → the round in which it became what it is, and the element."""
+    """Element ID → the generation in which it last changed, and its HTML."""
     followers: int = 0
     made_at: float = -math.inf
     changed: asyncio.Event | None = None
-    """Set once the fleet is no longer as it was shown."""
+    """Set when the fleet has changed since the last render."""
     turn: asyncio.Lock = field(default_factory=asyncio.Lock)
 
     def is_old(self, now: float) -> bool:
-        """Return whether to make it again: silence changes a fleet, too."""
+        """Return whether to render again; timeouts change states without an event."""
         has_changed = self.changed is None or self.changed.is_set()
         return has_changed or now >= self.made_at + LOOK_EVERY
 
     def take(self, parts: Parts) -> None:
-        """Take what the page is now."""
+        """Store a new render of the page."""
         self.round += 1
         self.parts = {
-            name: (self._since(name, element), element)
+            name: (self._changed_in(name, element), element)
             for name, element in parts.items()
         }
 
-    def since(self, known: int) -> bytes:
-        """Return what became new after a round, as events."""
-        new = (element for at, element in self.parts.values() if at > known)
+    def since(self, generation: int) -> bytes:
+        """Return the parts that changed after a generation, as SSE events."""
+        new = (element for at, element in self.parts.values() if at > generation)
         return b"".join(event(element) for element in new) or QUIET
 
-    def _since(self, name: str, element: str) -> int:
+    def _changed_in(self, name: str, element: str) -> int:
         at, before = self.parts.get(name, (0, ""))
         return at if before == element else self.round
 
 
 def event(element: str) -> bytes:
-    """Return one element as a server-sent event; each of its lines is one of data."""
+    """Format an element as a server-sent event, with one data field per line."""
     lines = "".join(f"data: {line}\n" for line in element.splitlines())
     return f"event: part\n{lines}\n".encode()
 
 
 class Live:
-    """All pages that somebody looks at."""
+    """Streams updates for all pages that are open in a browser."""
 
-    def __init__(self, poll: Poll, look: Look) -> None:
-        """``poll`` tells when the fleet changed, and when the hub ends."""
+    def __init__(self, poll: Poll, render: Look) -> None:
+        """``poll`` signals fleet changes and the hub's shutdown."""
         self._poll = poll
-        self._look = look
+        self._render = render
         self._views: dict[tuple[str, str], LivePage] = {}
         self._free_at = -math.inf
-        """When the next page may be made, by the loop's clock."""
+        """Event loop time at which the next page may be rendered."""
 
     @property
     def is_full(self) -> bool:
-        """Return whether nobody else can be told."""
+        """Return whether the subscriber limit is reached."""
         return sum(each.followers for each in self._views.values()) >= FOLLOWERS_MAX
 
     async def follow(
-        self, path: str, query: str, is_welcome: Callable[[], bool] = lambda: True
+        self, path: str, query: str, is_authorised: Callable[[], bool] = lambda: True
     ) -> AsyncGenerator[bytes, None]:
-        """Yield what changes on a page until the browser is gone or the hub ends.
+        """Yield a page's changes until the browser disconnects or the hub stops.
 
-        Nobody is told more who is not welcome any longer.
+        The stream also ends when the viewer is no longer authorised.
         """
-        key, seen = (path, query), 0
+        key, sent = (path, query), 0
         view = self._views.setdefault(key, LivePage())
         view.followers += 1
         try:
-            while is_welcome():
+            while is_authorised():
                 await self._refresh(view, path, query)
                 if not view.parts:
                     yield GONE
                     return
-                yield view.since(seen)
-                seen = view.round
+                yield view.since(sent)
+                sent = view.round
                 assert view.changed is not None  # noqa: S101 - it was refreshed
                 await self._poll.rest(view.changed, math.inf)
                 if self._poll.is_closing:
@@ -116,7 +116,7 @@ class Live:
                 self._views.pop(key, None)
 
     async def _refresh(self, view: LivePage, path: str, query: str) -> None:
-        """Have the page made anew if it is old; whoever comes first does it for all."""
+        """Render a stale page again; the first subscriber does it for all."""
         clock = asyncio.get_running_loop().time
         async with view.turn:
             if not view.is_old(clock()):
@@ -124,5 +124,5 @@ class Live:
             begins_at = max(view.made_at + EVERY, self._free_at)
             await asyncio.sleep(max(begins_at - clock(), 0.0))
             view.changed, view.made_at = self._poll.changes.latest(), clock()
-            view.take(await self._look(path, query))
+            view.take(await self._render(path, query))
             self._free_at = clock() + (clock() - view.made_at) * REST

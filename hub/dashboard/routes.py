@@ -1,8 +1,8 @@
-"""The dashboard over HTTP: pages, their live parts, styles and scripts.
+"""The dashboard's HTTP routes: pages, live update streams and static files.
 
-What a page says is `hub.dashboard.pages`' business, who may see it the caller's: the
-API lets operators in by their session, others come by a link. Nobody changes anything
-here, so there is nothing but GET.
+`hub.dashboard.pages` renders the content, and the caller supplies the access check: a
+session for operators, or a link for others. The dashboard is read-only, so all routes
+are GET.
 """
 
 import asyncio
@@ -31,43 +31,44 @@ HTML, EVENTS = "text/html", "text/event-stream"
 STATIC = Path(__file__).parent / "static"
 FORBIDDEN = 403
 QUERY_MAX = 1024
-"""Characters of filters; the search field of a page takes fewer."""
+"""Characters in a query string; the search field accepts fewer."""
 PAGES_MAX = 16
-"""Pages that are remembered while the fleet is as it was: opening one takes three."""
+"""Rendered pages cached per snapshot; opening one page takes three entries."""
 UNBUFFERED = {"X-Accel-Buffering": "no"}
-"""Keeps a proxy from collecting what should be there at once."""
+"""Stops a reverse proxy from buffering the event stream."""
 
 Guard = Callable[[Endpoint], Endpoint]
-"""Lets nobody else in; ``request.state.is_welcome`` says whether that still holds."""
+"""Wraps an endpoint in an access check that sets ``request.state.is_welcome``."""
 
 
 Show = Callable[[str, str, Any, float], Shown | None]
-"""Makes the page at a path, with a query, of what is known, at a time."""
+"""Renders the page for a path and query, from a snapshot, at a given time."""
 Known = TypeVar("Known")
 
 
 class Latest(Generic[Known]):
-    """What is known of the fleet; as new as can be for a tenth of the time."""
+    """Caches the fleet snapshot; rebuilds take at most a tenth of the time."""
 
-    def __init__(self, changes: Changes, fold: Callable[[], Awaitable[Known]]) -> None:
-        """``fold`` looks at everything the hub knows."""
+    def __init__(
+        self, changes: Changes, take_snapshot: Callable[[], Awaitable[Known]]
+    ) -> None:
         self._changes = changes
-        self._fold = fold
-        self._turn = asyncio.Lock()
+        self._take_snapshot = take_snapshot
+        self._lock = asyncio.Lock()
         self._changed: asyncio.Event | None = None
-        self._known: Known | None = None
+        self._snapshot: Known | None = None
         self._made_at = self._next_at = -math.inf
 
     async def now(self) -> Known:
-        """Return the fleet as it is, or was a moment ago."""
+        """Return a current or very recent snapshot."""
         clock = asyncio.get_running_loop().time
-        async with self._turn:
-            if self._known is None or self._is_due(clock()):
+        async with self._lock:
+            if self._snapshot is None or self._is_due(clock()):
                 self._changed, self._made_at = self._changes.latest(), clock()
-                self._known = await self._fold()
+                self._snapshot = await self._take_snapshot()
                 pause = (clock() - self._made_at) * REST
                 self._next_at = clock() + min(pause, REST_MAX)
-            return self._known
+            return self._snapshot
 
     def _is_due(self, now: float) -> bool:
         has_changed = self._changed is None or self._changed.is_set()
@@ -78,7 +79,7 @@ class Latest(Generic[Known]):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class File:
-    """A style, a script or a picture."""
+    """A stylesheet, script or image, with its ETag."""
 
     body: bytes
     media_type: str
@@ -86,106 +87,105 @@ class File:
 
 
 class Dashboard:
-    """All that a browser may ask for; made once for all who look."""
+    """The dashboard's endpoints; each page is rendered once for all viewers."""
 
     def __init__(
         self,
-        show: Show,
-        fold: Callable[[], Awaitable[object]],
+        render: Show,
+        take_snapshot: Callable[[], Awaitable[object]],
         poll: Poll,
         clock: Callable[[], float],
     ) -> None:
-        """``fold`` looks at all the hub knows, ``show`` makes pages of that."""
-        self._show = show
-        self._known = Latest(poll.changes, fold)
+        self._render = render
+        self._snapshots = Latest(poll.changes, take_snapshot)
         self._clock = clock
         self._live = Live(poll, self._parts)
         self._files = _files(STATIC)
         self._pages: dict[tuple[str, str], Shown | None] = {}
-        self._pages_of: object = None
-        """What was known when they were made."""
+        self._pages_snapshot: object = None
+        """The snapshot from which the cached pages were rendered."""
 
     def routes(self, guard: Guard) -> list[Route]:
-        """Return where everything is; ``guard`` says who may see it."""
+        """Return the dashboard's routes, with pages wrapped in ``guard``."""
         page, live = guard(self.page), guard(self.live)
         return [
             Route("/", page),
-            *(Route(f"/{room}", page) for room in web.ROOMS),
-            *(Route(f"/{room}/{{name}}", page) for room in web.ROOMS),
+            *(Route(f"/{section}", page) for section in web.ROOMS),
+            *(Route(f"/{section}/{{name}}", page) for section in web.ROOMS),
             Route(f"{web.LIVE}/{{path:path}}", live),
             Route(f"{web.STATIC}/{{name}}", self.file),
         ]
 
     async def page(self, request: Request) -> Response:
         """Return a page."""
-        path, query = _asked(request)
-        shown = await self._shown(path, query)
-        if shown is None:
-            raise _nothing(path)
-        return Response(shown.page, shown.status, media_type=HTML, headers=_HEADERS)
+        path, query = _path_and_query(request)
+        page = await self._cached_page(path, query)
+        if page is None:
+            raise _not_found(path)
+        return Response(page.page, page.status, media_type=HTML, headers=_HEADERS)
 
     async def live(self, request: Request) -> Response:
-        """Return what changes on a page, for as long as somebody looks."""
-        path, query = _asked(request)
+        """Stream a page's updates for as long as the browser is connected."""
+        path, query = _path_and_query(request)
         path = path.removeprefix(web.LIVE)
         if self._live.is_full:
-            problem = "too many browsers look at the fleet; close some"
+            problem = "too many dashboard tabs are open; close some"
             raise RequestError(UNAVAILABLE, "busy", problem)
-        shown = await self._shown(path, query)
-        if shown is None or shown.status != OK:
-            raise _nothing(path)
+        page = await self._cached_page(path, query)
+        if page is None or page.status != OK:
+            raise _not_found(path)
         events = self._live.follow(path, query, request.state.is_welcome)
         headers = {**_HEADERS, **UNBUFFERED}
         return StreamingResponse(events, media_type=EVENTS, headers=headers)
 
     async def file(self, request: Request) -> Response:
-        """Return a style, a script or a picture: no secrets, so for everybody."""
-        found = self._files.get(request.path_params["name"])
-        if found is None:
-            raise _nothing(request.scope["path"])
-        headers = {**web.HEADERS, "Cache-Control": "no-cache", "ETag": found.tag}
-        if request.headers.get("if-none-match") == found.tag:
+        """Serve a static file. It holds no secrets, so it needs no login."""
+        static = self._files.get(request.path_params["name"])
+        if static is None:
+            raise _not_found(request.scope["path"])
+        headers = {**web.HEADERS, "Cache-Control": "no-cache", "ETag": static.tag}
+        if request.headers.get("if-none-match") == static.tag:
             return Response(status_code=NOT_MODIFIED, headers=headers)
-        return Response(found.body, media_type=found.media_type, headers=headers)
+        return Response(static.body, media_type=static.media_type, headers=headers)
 
-    async def _shown(self, path: str, query: str) -> Shown | None:
-        known, asked = await self._known.now(), (path, query)
-        if known is not self._pages_of or len(self._pages) >= PAGES_MAX:
-            self._pages, self._pages_of = {}, known
-        if asked not in self._pages:
-            self._pages[asked] = self._show(path, query, known, self._clock())
-        return self._pages[asked]
+    async def _cached_page(self, path: str, query: str) -> Shown | None:
+        snapshot, key = await self._snapshots.now(), (path, query)
+        if snapshot is not self._pages_snapshot or len(self._pages) >= PAGES_MAX:
+            self._pages, self._pages_snapshot = {}, snapshot
+        if key not in self._pages:
+            self._pages[key] = self._render(path, query, snapshot, self._clock())
+        return self._pages[key]
 
     async def _parts(self, path: str, query: str) -> Parts:
-        shown = await self._shown(path, query)
-        return shown.parts if shown and shown.status == OK else {}
+        page = await self._cached_page(path, query)
+        return page.parts if page and page.status == OK else {}
 
 
 _HEADERS = {**web.HEADERS, **web.FRESH}
 
 
-def _asked(request: Request) -> tuple[str, str]:
-    """Return path and query of a request; refuse what no page has."""
-    # Not `request.url`, which an odd Host would bend.
+def _path_and_query(request: Request) -> tuple[str, str]:
+    """Return a request's path and query; reject cross-site and invalid requests."""
+    # Not `request.url`, which a crafted Host header could alter.
     path = request.scope["path"]
     query = request.scope["query_string"].decode("latin-1")
     if web.is_foreign(request.headers):
-        problem = "another site's page asked for it; open the address itself"
+        problem = "cross-site request refused; open the address directly"
         raise RequestError(FORBIDDEN, "other-site", problem)
     if not web.is_address(path):
-        raise _nothing(path)
+        raise _not_found(path)
     if len(query) > QUERY_MAX:
         problem = f"the filters have more than {QUERY_MAX} characters"
         raise RequestError(BAD_REQUEST, "too-large", problem)
     return path, query
 
 
-def _nothing(path: str) -> RequestError:
+def _not_found(path: str) -> RequestError:
     return RequestError(NOT_FOUND, "not-found", f"there is no page {path[:128]!r}")
 
 
 def _files(folder: Path) -> Mapping[str, File]:
-    """Return the files of a folder by name, read once: no request reaches the disk."""
+    """Read a folder's files once, so that no request touches the disk."""
     return {path.name: _file(path) for path in folder.iterdir() if path.is_file()}
 
 

@@ -1,7 +1,7 @@
-"""Phones and walls: browsers that come by a link, at an address made for them.
+"""Guest access to the dashboard by link, for phones and wall displays.
 
-There is nothing here but pages. A link's secret is the cookie, so the hub has to keep
-nothing more of who looks, and a revoked link ends every screen that came by it.
+This application serves only pages, on its own address. The link's secret is the cookie,
+so the hub keeps no viewer sessions, and revoking a link ends every screen that uses it.
 """
 
 import html
@@ -26,29 +26,29 @@ from hub.keys import links
 from hub.keys.links import GuestLink
 
 COOKIE = "__Host-tutti"
-"""Browsers take a cookie of such a name from this very host alone, and over TLS."""
+"""Browsers accept a ``__Host-`` cookie only from this exact host, and over TLS."""
 TOO_MANY = 429
 TITLES = {
-    UNAUTHORISED: "This needs a link",
-    FORBIDDEN: "This is not for you",
+    UNAUTHORISED: "A dashboard link is required",
+    FORBIDDEN: "Access denied",
     TOO_MANY: "Too many attempts",
 }
-NEEDS_LINK = "an operator makes one with `edgectl dashboard --wall`"
+NEEDS_LINK = "an operator can create one with `edgectl dashboard --wall`"
 
 
 class Visitors:
-    """The application for browsers."""
+    """The ASGI application for browsers that come with a dashboard link."""
 
     def __init__(
         self,
         desk: Desk,
         dashboard: Dashboard,
-        flood: Buckets,
+        rate_limits: Buckets,
         monotonic: Callable[[], float],
     ) -> None:
-        """``flood`` is how often one address may show what is no link."""
+        """The rate limit applies to invalid links, per client address."""
         self._desk = desk
-        self._flood = flood
+        self._rate_limits = rate_limits
         self._monotonic = monotonic
         self.app = Starlette(
             routes=[
@@ -61,31 +61,31 @@ class Visitors:
                 Exception: _failed,
             },
         )
-        # It would lead from `/wall/` to whatever host a stranger's request names.
+        # It would redirect `/wall/` to whatever Host header the request has.
         self.app.router.redirect_slashes = False
 
     async def enter(self, request: Request) -> Response:
-        """Let a browser in by its link, for as long as that is good."""
+        """Set the link's secret as a cookie that lasts until the link expires."""
         secret = request.path_params["secret"]
         link = self._link(request, secret)
-        lasts = int(link.ends_at - self._desk.clock())
-        kept = f"{COOKIE}={secret}; Path=/; Max-Age={lasts}"
+        max_age = int(link.ends_at - self._desk.clock())
+        cookie = f"{COOKIE}={secret}; Path=/; Max-Age={max_age}"
         headers = {
             **pages.HEADERS,
             **pages.FRESH,
-            "Set-Cookie": f"{kept}; Secure; HttpOnly; SameSite=Lax",
+            "Set-Cookie": f"{cookie}; Secure; HttpOnly; SameSite=Lax",
         }
         body = pages.entrance(links.home(link))
         return Response(body, media_type=HTML, headers=headers)
 
     def guarded(self, endpoint: Endpoint) -> Endpoint:
-        """Return an endpoint that answers who came by a link that shows the page."""
+        """Wrap an endpoint so that it requires a link that covers the page."""
 
         async def guarded(request: Request) -> Response:
             secret = pages.cookie(request.headers.get("cookie", ""), COOKIE)
             link = self._link(request, secret)
             if not links.may_see(link, request.scope["path"]):
-                problem = f"this link shows {links.home(link)} alone"
+                problem = f"this link only gives access to {links.home(link)}"
                 raise RequestError(FORBIDDEN, "not-shown", problem)
             request.state.is_welcome = lambda: self._find(secret) is not None
             return await endpoint(request)
@@ -93,21 +93,23 @@ class Visitors:
         return guarded
 
     def _link(self, request: Request, secret: str) -> GuestLink:
-        """Return the link of a secret; who shows none too often is not heard."""
-        found = self._find(secret) if secret else None
-        if found is not None:
-            return found
+        """Return a secret's link; rate-limit clients that send invalid ones."""
+        link = self._find(secret) if secret else None
+        if link is not None:
+            return link
         address = rates.sender(request.client.host if request.client else "")
-        if not self._flood.take(address, self._monotonic()):
-            problem = "too many links were tried that are none; wait a moment"
+        if not self._rate_limits.take(address, self._monotonic()):
+            problem = "too many invalid links were tried; wait a moment"
             raise RequestError(TOO_MANY, "too-many", problem)
-        ended = "the link ended, was revoked, or is none" if secret else "there is none"
-        raise RequestError(UNAUTHORISED, "no-link", f"{ended}; {NEEDS_LINK}")
+        reason = (
+            "the link is expired, revoked or invalid" if secret else "no link given"
+        )
+        raise RequestError(UNAUTHORISED, "no-link", f"{reason}; {NEEDS_LINK}")
 
     def _find(self, secret: str) -> GuestLink | None:
-        kept = links.parse(self._desk.kept(links.KEPT))
+        stored = links.parse(self._desk.kept(links.KEPT))
         now, ledger = self._desk.clock(), self._desk.state.ledger
-        return links.find(links.good(kept, ledger, now), secret)
+        return links.find(links.good(stored, ledger, now), secret)
 
 
 async def _refused(_request: Request, error: Exception) -> Response:
@@ -116,13 +118,13 @@ async def _refused(_request: Request, error: Exception) -> Response:
         status = error.status
     elif isinstance(error, HTTPException):
         status = error.status_code
-    title = TITLES.get(status, "There is nothing here")
+    title = TITLES.get(status, "Page not found")
     return _page(status, title, f"Cannot show this page: {error}.")
 
 
 async def _failed(_request: Request, error: Exception) -> Response:
-    problem = f"The hub failed ({type(error).__name__}); its log says how."
-    return _page(DEFECT, "This went wrong", f"{problem} The devices play on.")
+    problem = f"Internal error ({type(error).__name__}); see the hub's log."
+    return _page(DEFECT, "Something went wrong", f"{problem} Devices keep running.")
 
 
 def _page(status: int, title: str, problem: str) -> Response:

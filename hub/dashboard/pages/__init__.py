@@ -1,8 +1,7 @@
-"""Open this to change what the dashboard's pages show.
+"""The dashboard's pages and their templates.
 
-`show` returns the page at an address, made from one picture of the fleet
-(`hub.dashboard.seen.picture`). It is pure. What devices and people wrote stays text:
-every template escapes it.
+`render_page` is pure: it builds the page for a URL from one fleet snapshot. Every
+template escapes text from devices and users.
 """
 
 from hub.dashboard.pages.addresses import show

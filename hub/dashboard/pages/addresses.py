@@ -1,6 +1,6 @@
-"""Which page is at which address; what every page has around it.
+"""Maps URL paths to dashboard pages, and adds the layout that all pages share.
 
-Pure: the same picture at the same moment makes the same page.
+It is pure: the same snapshot and time give the same page.
 """
 
 from collections.abc import Callable, Iterable, Mapping
@@ -10,23 +10,23 @@ from urllib.parse import urlsplit
 from msgspec import Struct
 
 from edge.legible import line, nearest
-from hub.dashboard.pages import asked, deployment, enrol, events, fleet, node, site
-from hub.dashboard.pages.asked import Asked
+from hub.dashboard.pages import deployment, enrol, events, filters, fleet, node, site
+from hub.dashboard.pages.filters import Asked
 from hub.dashboard.pages.rendering import NOT_FOUND, OK, Shown, render
-from hub.dashboard.parts import verdict
+from hub.dashboard.parts import headline
 from hub.dashboard.parts.times import HubClock
+from hub.dashboard.seen.badges import FACETS
 from hub.dashboard.seen.picture import Picture
 from hub.dashboard.seen.replicas import WORDS
-from hub.dashboard.seen.signs import FACETS
 
 LIVE = "/live"
-"""What stands before a page's address where its live parts are sent."""
+"""Path prefix of a page's stream of live updates."""
 ON_WALL = 3
-"""Rollouts that a wall has room for."""
+"""Rollouts that fit on the wall display."""
 NAME_SHOWN = 80
-"""Characters of a name that nobody has."""
+"""Characters of an unknown name that the "not found" page shows."""
 FRAME: Mapping[str, Any] = {
-    "words": {**FACETS, **WORDS},
+    "badge_labels": {**FACETS, **WORDS},
     "fleet": "",
     "version": "",
     "hubs": (),
@@ -37,7 +37,7 @@ FRAME: Mapping[str, Any] = {
     "stream": "",
     "is_wall": False,
 }
-"""What is around a page that nobody says anything of."""
+"""Default values for the layout template."""
 
 
 class MenuEntry(Struct, frozen=True, kw_only=True):
@@ -49,24 +49,24 @@ class MenuEntry(Struct, frozen=True, kw_only=True):
 
 
 class Request(Struct, frozen=True, kw_only=True):
-    """Who asks for what, and what there is to tell."""
+    """A page request, with the snapshot and the clock to render it from."""
 
     picture: Picture
-    asked: Asked
+    filters: Asked
     clock: HubClock
     path: str
     query: str
 
 
-def show(path: str, query: str, known: Picture, now: float) -> Shown | None:
-    """Return the page at an address, None where there is none.
+def show(path: str, query: str, snapshot: Picture, now: float) -> Shown | None:
+    """Render the page at a path, or return None if there is none.
 
-    ``query`` is what stands behind the address's ``?``.
+    ``query`` is the part of the URL after the ``?``.
     """
     request = Request(
-        picture=known,
-        asked=asked.parse(query),
-        clock=HubClock(now=now, zone=known.backdrop.zone),
+        picture=snapshot,
+        filters=filters.parse(query),
+        clock=HubClock(now=now, zone=snapshot.backdrop.zone),
         path=path,
         query=query,
     )
@@ -76,26 +76,26 @@ def show(path: str, query: str, known: Picture, now: float) -> Shown | None:
 
 
 def _fleet(request: Request, _name: str) -> Shown:
-    page = fleet.page(request.picture, request.asked, request.clock)
-    title = f"{page.verdict.tab} · {request.picture.fleet}"
-    return _framed(request, "fleet.html", "Fleet", title=title, page=page)
+    page = fleet.page(request.picture, request.filters, request.clock)
+    title = f"{page.headline.tab} · {request.picture.fleet}"
+    return _in_layout(request, "fleet.html", "Fleet", title=title, page=page)
 
 
 def _node(request: Request, name: str) -> Shown:
     page = node.page(request.picture, name, request.clock)
     if page is None:
         return _missing(request, name, request.picture.devices, "nodes")
-    title = f"{page.line.word} · {name}"
-    return _framed(request, "node.html", "Fleet", title=title, page=page)
+    title = f"{page.line.state} · {name}"
+    return _in_layout(request, "node.html", "Fleet", title=title, page=page)
 
 
 def _site(request: Request, name: str) -> Shown:
-    page = site.page(request.picture, name, request.asked)
+    page = site.page(request.picture, name, request.filters)
     if page is None:
         sites = {each.site for each in request.picture.devices.values()}
         return _missing(request, name, sites, "sites")
     title = f"{page.tab} · {name}"
-    return _framed(request, "site.html", "Fleet", title=title, page=page)
+    return _in_layout(request, "site.html", "Fleet", title=title, page=page)
 
 
 def _deployment(request: Request, name: str) -> Shown:
@@ -104,29 +104,29 @@ def _deployment(request: Request, name: str) -> Shown:
         known = (each.name for each in request.picture.deployments)
         return _missing(request, name, known, "deployments")
     title = f"{page.tab} · {name} {page.row.version}"
-    return _framed(request, "deployment.html", "Rollouts", title=title, page=page)
+    return _in_layout(request, "deployment.html", "Rollouts", title=title, page=page)
 
 
 def _events(request: Request, _name: str) -> Shown:
-    told = request.picture.backdrop.events
-    page = events.page(told, request.asked, request.clock)
+    recent = request.picture.backdrop.events
+    page = events.page(recent, request.filters, request.clock)
     title = f"Events · {request.picture.fleet}"
-    stream = f"{LIVE}/events{request.asked.since(page.newest)}"
-    return _framed(
+    stream = f"{LIVE}/events{request.filters.since(page.newest)}"
+    return _in_layout(
         request, "events.html", "Events", title=title, page=page, stream=stream
     )
 
 
 def _enrol(request: Request, _name: str) -> Shown:
-    page = enrol.page(request.picture, request.asked, request.clock)
-    title = f"{len(request.picture.waiting)} wait · {request.picture.fleet}"
-    return _framed(request, "enrol.html", "New devices", title=title, page=page)
+    page = enrol.page(request.picture, request.filters, request.clock)
+    title = f"{len(request.picture.waiting)} pending · {request.picture.fleet}"
+    return _in_layout(request, "enrol.html", "New devices", title=title, page=page)
 
 
 def _wall(request: Request, _name: str) -> Shown:
     page = fleet.page(request.picture, Asked(), request.clock)
-    changing = [e for e in request.picture.deployments if e.sign != "ok"][:ON_WALL]
-    return _framed(
+    changing = [e for e in request.picture.deployments if e.badge != "ok"][:ON_WALL]
+    return _in_layout(
         request,
         "wall.html",
         "Wall",
@@ -138,37 +138,44 @@ def _wall(request: Request, _name: str) -> Shown:
 
 
 def _missing(request: Request, name: str, known: Iterable[str], kind: str) -> Shown:
-    """Return the page that says that there is none, and which one was meant."""
+    """Render the "not found" page, with the closest existing name."""
     name = line(name, at_most=NAME_SHOWN)
-    meant = nearest(name, known)
-    values = {"name": name, "meant": meant, "kind": kind, "title": f"no {name}"}
-    return _framed(request, "missing.html", "", status=NOT_FOUND, stream="", **values)
+    suggestion = nearest(name, known)
+    values = {
+        "name": name,
+        "suggestion": suggestion,
+        "kind": kind,
+        "title": f"{name} not found",
+    }
+    return _in_layout(
+        request, "not_found.html", "", status=NOT_FOUND, stream="", **values
+    )
 
 
-def _framed(
+def _in_layout(
     request: Request, template: str, here: str, *, status: int = OK, **values: object
 ) -> Shown:
-    picture = request.picture
-    around = {
+    snapshot = request.picture
+    layout = {
         **FRAME,
-        "fleet": picture.fleet,
-        "hubs": picture.backdrop.hubs,
-        "version": picture.backdrop.version,
-        "host": urlsplit(picture.backdrop.url).hostname or "",
+        "fleet": snapshot.fleet,
+        "hubs": snapshot.backdrop.hubs,
+        "version": snapshot.backdrop.version,
+        "host": urlsplit(snapshot.backdrop.url).hostname or "",
         "clock": request.clock,
-        "asked": request.asked,
+        "filters": request.filters,
         "path": request.path,
         "here": here,
-        "menu": _menu(picture),
-        "notices": verdict.notices(picture, request.clock.now),
-        "stream": f"{LIVE}{request.path}{request.asked.address()}",
+        "menu": _menu(snapshot),
+        "notices": headline.notices(snapshot, request.clock.now),
+        "stream": f"{LIVE}{request.path}{request.filters.query_string()}",
     }
-    return render(template, {**around, **values}, status)
+    return render(template, {**layout, **values}, status)
 
 
-def _menu(picture: Picture) -> tuple[MenuEntry, ...]:
-    """Return the pages; of the rollouts the newest."""
-    newest = max(picture.deployments, key=lambda each: each.issued_at, default=None)
+def _menu(snapshot: Picture) -> tuple[MenuEntry, ...]:
+    """Return the menu; "Rollouts" links to the newest deployment."""
+    newest = max(snapshot.deployments, key=lambda each: each.issued_at, default=None)
     return (
         MenuEntry(name="Fleet", href="/"),
         MenuEntry(
@@ -176,7 +183,7 @@ def _menu(picture: Picture) -> tuple[MenuEntry, ...]:
             href=f"/deployments/{newest.name}" if newest else "/#deployments",
         ),
         MenuEntry(name="Events", href="/events"),
-        MenuEntry(name="New devices", href="/enrol", count=len(picture.waiting)),
+        MenuEntry(name="New devices", href="/enrol", count=len(snapshot.waiting)),
         MenuEntry(name="Wall", href="/wall"),
     )
 
@@ -190,4 +197,4 @@ PAGES: Mapping[str, Callable[[Request, str], Shown]] = {
     "nodes": _node,
     "sites": _site,
 }
-"""By their addresses, or the first part of it where a name follows."""
+"""Path, or its first segment if a name follows → the function that renders it."""

@@ -1,4 +1,4 @@
-"""A deployment's page: its rollout in waves, what is new, what to say to it."""
+"""The deployment page: rollout waves, changes, revisions and operator commands."""
 
 from collections.abc import Iterator, Sequence
 
@@ -7,44 +7,44 @@ from msgspec import Struct
 from edge.api.deployments import Revision, RolloutRow, UnitRow
 from edge.legible import counted
 from hub.api import rollout_rows
-from hub.dashboard.pages.asked import ROWS
+from hub.dashboard.pages.filters import ROWS
 from hub.dashboard.parts import differences, waves
 from hub.dashboard.parts.differences import Difference
 from hub.dashboard.parts.needs import Step
 from hub.dashboard.parts.times import HubClock, lasted
 from hub.dashboard.parts.waves import WaveView
 from hub.dashboard.seen import jobs
+from hub.dashboard.seen.badges import WORST_FIRST, Sign
 from hub.dashboard.seen.jobs import JobLine, JobPlace
 from hub.dashboard.seen.picture import Picture
 from hub.dashboard.seen.replicas import Replica
-from hub.dashboard.seen.signs import WORST_FIRST, Sign
 
 HEADLINES = {
-    "idle": "{new} goes everywhere at once.",
+    "idle": "{new} is rolling out to all devices at once.",
     "rolling": "{new} is in wave {wave} of {waves}.",
-    "waiting": "{new} waits for its window.{opens}",
-    "paused": "{new} is paused. {has} have it, {left} stay at {old}.",
-    "promotable": "{new} is up beside {old}. You decide.",
-    "going-back": "{new} does not hold. All go back to {old}.",
-    "failed": "{new} was taken back. All run {old}.",
-    "aborted": "{new} was aborted. All run {old}.",
-    "done": "{new} is everywhere.",
+    "waiting": "{new} is waiting for its rollout window.{opens}",
+    "paused": "{new} is paused. {has} updated, {left} still on revision {old}.",
+    "promotable": "{new} is running next to revision {old}. Promote or abort it.",
+    "going-back": "{new} failed. Rolling back to revision {old}.",
+    "failed": "{new} was rolled back to revision {old}.",
+    "aborted": "{new} was aborted. All replicas run revision {old}.",
+    "done": "{new} is fully deployed.",
 }
 UNDER_WAY = frozenset({"rolling", "waiting", "paused", "promotable"})
 
 
 class Unsettled(Struct, frozen=True, kw_only=True):
-    """A replica that did not prove the version yet, or does not serve."""
+    """A replica that has not yet passed the rollout's health checks, or is down."""
 
     slot: str
     node: str
-    sign: Sign
-    word: str
+    badge: Sign
+    state: str
     text: str
 
 
 class DeploymentPage(Struct, frozen=True, kw_only=True):
-    """Everything on a deployment's page."""
+    """The data of the deployment page."""
 
     row: RolloutRow
     title: str
@@ -55,51 +55,53 @@ class DeploymentPage(Struct, frozen=True, kw_only=True):
     workflows: Sequence[Sequence[JobLine]]
     jobs: Sequence[tuple[JobLine, JobPlace]]
     more_jobs: int
-    unsettled: Sequence[Unsettled]
-    more_unsettled: int
+    pending: Sequence[Unsettled]
+    more_pending: int
     differences: Sequence[Difference]
     steps: Sequence[Step]
     machines: Sequence[str]
-    versions: Sequence[tuple[Revision, Sign | None, str]]
+    revisions: Sequence[tuple[Revision, Sign | None, str]]
 
 
-def page(picture: Picture, name: str, clock: HubClock) -> DeploymentPage | None:
-    """Return the page of a deployment, None if there is none of that name."""
-    row = rollout_rows.rollout(picture.rollouts, name)
+def page(snapshot: Picture, name: str, clock: HubClock) -> DeploymentPage | None:
+    """Build a deployment's page, or return None if it does not exist."""
+    row = rollout_rows.rollout(snapshot.rollouts, name)
     if row is None:
         return None
-    fleet = picture.rollouts.fleet
+    fleet = snapshot.rollouts.fleet
     newest, lineage = fleet.ledger.deployments[name], fleet.shelf.lineage
     limits = newest.rollout or rollout_rows.AT_ONCE
     is_staged = bool(newest.rollout and newest.fallback)
-    kept = rollout_rows.revisions(lineage, name)
+    revisions = rollout_rows.revisions(lineage, name)
     before = newest.fallback or max(
-        (each.version for each in kept if each.version < newest.version), default=0
+        (each.version for each in revisions if each.version < newest.version), default=0
     )
-    mine = [e for e in picture.replicas.values() if e.row.deployment == name]
-    found = sorted(_unsettled(row, mine), key=lambda e: WORST_FIRST.index(e.sign))
-    lines = [each for each in picture.jobs if each.deployment == name]
+    replicas = [e for e in snapshot.replicas.values() if e.row.deployment == name]
+    pending = sorted(
+        _pending_replicas(row, replicas), key=lambda e: WORST_FIRST.index(e.badge)
+    )
+    lines = [each for each in snapshot.jobs if each.deployment == name]
     placed = [(line, place) for line in lines for place in line.places]
-    if len(placed) > ROWS:  # else they keep their places while they run
-        placed.sort(key=lambda each: WORST_FIRST.index(each[1].sign))
+    if len(placed) > ROWS:  # otherwise rows keep their order while jobs run
+        placed.sort(key=lambda each: WORST_FIRST.index(each[1].badge))
     return DeploymentPage(
         row=row,
-        title=_title(row, mine, clock, is_staged=is_staged),
-        text=_text(row, mine, is_staged=is_staged),
+        title=_title(row, replicas, clock, is_staged=is_staged),
+        text=_text(row, replicas, is_staged=is_staged),
         tab=f"wave {row.wave} of {row.waves}" if row.phase == "rolling" else row.phase,
         waves=waves.of(row, limits) if is_staged else (),
         limits=tuple(_limits(row, clock)) if is_staged else (),
         workflows=jobs.workflows(lines),
         jobs=placed[:ROWS],
         more_jobs=len(placed[ROWS:]),
-        unsettled=found[:ROWS],
-        more_unsettled=len(found[ROWS:]),
+        pending=pending[:ROWS],
+        more_pending=len(pending[ROWS:]),
         differences=differences.of(lineage.deployment(name, before), newest)
         if before
         else (),
         steps=tuple(_steps(row)) if is_staged else (),
         machines=[f"{name}/{each.name}" for each in newest.workloads if each.disk],
-        versions=tuple(_versions(row, kept)),
+        revisions=tuple(_versions(row, revisions)),
     )
 
 
@@ -110,14 +112,14 @@ def _title(
     if not is_staged:
         behind = any(each.row.revision != row.version for each in replicas)
         phase = "idle" if behind else "done"
-    has, left = waves.given(row)
-    opens = f" It opens at {clock.short(row.deadline)}." if row.deadline else ""
+    updated, left = waves.given(row)
+    opens = f" It opens at {clock.short_time(row.deadline)}." if row.deadline else ""
     return HEADLINES[phase].format(
         new=f"{row.name} {row.version}",
         old=row.fallback,
         wave=row.wave,
         waves=row.waves,
-        has=counted(has, "replica"),
+        has=counted(updated, "replica"),
         left=left,
         opens=opens,
     )
@@ -125,81 +127,89 @@ def _title(
 
 def _text(row: RolloutRow, replicas: Sequence[Replica], *, is_staged: bool) -> str:
     if not is_staged:
-        healthy = sum(each.sign == "ok" for each in replicas)
+        healthy = sum(each.badge == "ok" for each in replicas)
         return f"{healthy} of {counted(len(replicas), 'replica')} healthy."
     if row.reason and row.phase not in {"rolling", "done"}:
         return f"{row.reason}."
-    way_back = f" Where it fails, all go back to {row.fallback} by themselves."
-    return waves.said(row) + (way_back if row.phase == "rolling" else "")
+    rollback = f" A failure rolls back to revision {row.fallback} automatically."
+    return waves.said(row) + (rollback if row.phase == "rolling" else "")
 
 
 def _limits(row: RolloutRow, clock: HubClock) -> Iterator[tuple[str, str]]:
-    yield "Away at this moment", f"{row.unavailable} of {row.allowed} allowed"
+    yield "Unavailable now", f"{row.unavailable} of {row.allowed} allowed"
     if row.deadline and row.phase == "rolling":
         left = lasted(max(0.0, row.deadline - clock.now))
-        yield f"Left to prove wave {row.wave}", left
+        yield f"Time left for wave {row.wave}", left
     yield "Strategy", row.strategy
 
 
-def _unsettled(row: RolloutRow, replicas: Sequence[Replica]) -> Iterator[Unsettled]:
-    """Yield what may change now and did not prove itself, and what does not serve."""
-    units = {each.slot: each for each in row.units}
+def _pending_replicas(
+    row: RolloutRow, replicas: Sequence[Replica]
+) -> Iterator[Unsettled]:
+    """Yield the unverified replicas of open waves, and all unhealthy ones."""
+    units = {replica.slot: replica for replica in row.units}
     is_over = row.phase in {"done", "failed", "aborted", "idle"}
-    for each in replicas:
-        unit = units.get(each.row.slot)
+    for replica in replicas:
+        unit = units.get(replica.row.slot)
         if unit and not is_over and unit.wave <= row.wave and not unit.proved:
-            sign = waves.sign(row, unit)
-            word = {"down": "failed", "silent": "offline", "busy": "changing"}
+            badge = waves.badge(row, unit)
+            labels = {"down": "failed", "offline": "offline", "busy": "updating"}
             yield Unsettled(
-                slot=each.name,
-                node=each.row.node,
-                sign=sign,
-                word=word.get(sign, "waits"),
-                text=_doing(row, unit),
+                slot=replica.name,
+                node=replica.row.node,
+                badge=badge,
+                state=labels.get(badge, "waiting"),
+                text=_progress_text(row, unit),
             )
-        elif each.sign != "ok":
+        elif replica.badge != "ok":
             yield Unsettled(
-                slot=each.name,
-                node=each.row.node,
-                sign=each.sign,
-                word=each.word,
-                text=each.row.reason,
+                slot=replica.name,
+                node=replica.row.node,
+                badge=replica.badge,
+                state=replica.state,
+                text=replica.row.reason,
             )
 
 
-def _doing(row: RolloutRow, unit: UnitRow) -> str:
+def _progress_text(row: RolloutRow, unit: UnitRow) -> str:
     if not unit.online:
-        return f"runs {unit.version}; not waited for, gets {row.version} when back"
+        return f"on revision {unit.version}; skipped, gets {row.version} when back"
     if unit.reason:
         return unit.reason
     if unit.healthy and unit.version == row.version:
-        return f"healthy at {row.version}, not for long enough yet"
-    return f"{unit.state or 'serves'} at {unit.version}" if unit.version else unit.state
+        return f"healthy on revision {row.version}, still in its bake time"
+    return (
+        f"{unit.state or 'serving'}, revision {unit.version}"
+        if unit.version
+        else unit.state
+    )
 
 
 def _steps(row: RolloutRow) -> Iterator[Step]:
-    """Yield the words that count now, each with what it will do."""
-    has, left = waves.given(row)
+    """Yield the rollout commands that apply now, each with its effect."""
+    updated, left = waves.given(row)
     new, old, command = row.version, row.fallback, "edgectl rollout {} " + row.name
     if row.phase in {"rolling", "waiting"}:
-        text = f"What began goes on. {_do(left, 'stays', 'stay')} at {old} until a "
+        text = f"{_replicas_verb(left, 'stays', 'stay')} on revision {old}"
         yield Step(
             name="Pause",
-            hint="nothing new begins",
-            text=f"{text}resume.",
+            hint="start no more updates",
+            text=f"Started updates finish. {text} until you resume.",
             command=command.format("pause"),
         )
     if row.phase == "paused":
-        text = f"{_do(left, 'gets', 'get')} {new} as planned."
-        hint = "go on where it stopped"
+        text = f"{_replicas_verb(left, 'gets', 'get')} revision {new} as planned."
+        hint = "continue the rollout"
         yield Step(
             name="Resume", hint=hint, text=text, command=command.format("resume")
         )
     if row.phase in UNDER_WAY and (row.wave < row.waves or row.phase == "promotable"):
         following = sum(each.wave == row.wave + 1 for each in row.units)
-        text = f"Opens wave {row.wave + 1} now: {following} more change without proof."
+        text = (
+            f"Starts wave {row.wave + 1} now: {following} more update without waiting."
+        )
         if row.phase == "promotable":
-            text = f"{new} serves from now on, {old} ends."
+            text = f"Switches to revision {new} and stops revision {old}."
         yield Step(
             name="Promote",
             hint=f"do not wait for wave {row.wave}",
@@ -207,37 +217,37 @@ def _steps(row: RolloutRow) -> Iterator[Step]:
             command=command.format("promote"),
         )
     if row.phase in UNDER_WAY:
-        text = f"{_do(has, 'goes', 'go')} back to {old}. Nothing said later takes "
+        text = f"{_replicas_verb(updated, 'rolls', 'roll')} back to revision {old}."
         yield Step(
             name="Abort",
-            hint=f"back to {old}, everywhere",
-            text=f"{text}that back.",
+            hint=f"roll back to revision {old}",
+            text=f"{text} This cannot be undone.",
             command=command.format("abort"),
         )
 
 
-def _do(count: int, one: str, many: str) -> str:
-    """Return what so many replicas do."""
+def _replicas_verb(count: int, one: str, many: str) -> str:
+    """Return a count of replicas followed by the singular or plural verb."""
     return f"{counted(count, 'replica')} {one if count == 1 else many}"
 
 
 def _versions(
-    row: RolloutRow, kept: Sequence[Revision]
+    row: RolloutRow, revisions: Sequence[Revision]
 ) -> Iterator[tuple[Revision, Sign | None, str]]:
-    """Yield the versions that are kept, the newest first."""
-    words: dict[str, tuple[Sign, str]] = {
-        "failed": ("look", "taken back"),
-        "aborted": ("look", "aborted"),
-        "going-back": ("look", "goes back"),
-        "done": ("ok", "everywhere"),
-        "idle": ("ok", "the newest"),
+    """Yield the stored revisions with badge and label, newest first."""
+    labels: dict[str, tuple[Sign, str]] = {
+        "failed": ("warning", "rolled back"),
+        "aborted": ("warning", "aborted"),
+        "going-back": ("warning", "rolling back"),
+        "done": ("ok", "deployed"),
+        "idle": ("ok", "latest"),
     }
-    for each in reversed(kept):
-        if each.deleted:
-            yield each, None, "ended"
-        elif each.version == row.version:
-            yield each, *words.get(row.phase, ("busy", "rolling out"))
-        elif each.version == row.fallback:
-            yield each, "ok", "the way back"
+    for revision in reversed(revisions):
+        if revision.deleted:
+            yield revision, None, "deleted"
+        elif revision.version == row.version:
+            yield revision, *labels.get(row.phase, ("busy", "rolling out"))
+        elif revision.version == row.fallback:
+            yield revision, "ok", "rollback target"
         else:
-            yield each, None, "replaced"
+            yield revision, None, "replaced"

@@ -1,4 +1,4 @@
-"""The page of events: what belongs together is one line, which opens to all of it."""
+"""The events page: related events are grouped into one expandable line."""
 
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import groupby
@@ -6,128 +6,137 @@ from itertools import groupby
 from msgspec import Struct
 
 from edge.api.hub import Event
-from hub.dashboard.pages.asked import ROWS, Asked
+from hub.dashboard.pages.filters import ROWS, Asked
 from hub.dashboard.parts import happened
 from hub.dashboard.parts.times import DAY, HubClock
-from hub.dashboard.seen.signs import Sign, worst
+from hub.dashboard.seen.badges import Sign, worst
 
 TOGETHER_FOR = 60.0
-"""Seconds between two events of one story."""
+"""Maximum seconds between two events of one group."""
 KINDS: dict[Sign, str] = {
     "down": "down",
-    "look": "worth a look",
-    "silent": "silent",
-    "alone": "alone",
+    "warning": "warning",
+    "offline": "offline",
+    "isolated": "isolated",
     "busy": "rollouts",
-    "ok": "settled",
-    "rest": "set aside",
+    "ok": "normal",
+    "inactive": "inactive",
 }
 
 
 class Story(Struct, frozen=True, kw_only=True):
-    """Events that belong together, oldest first; the first one names them."""
+    """Related events, oldest first; the first one gives the group its title."""
 
     events: Sequence[Event]
-    sign: Sign
+    badge: Sign
 
     @property
     def first(self) -> Event:
-        """Return what began it."""
         return self.events[0]
 
     @property
     def title(self) -> str:
-        """Return what happened."""
+        """Return the group's one-line summary."""
         if self.first.kind != "dead":
             return self.first.text or self.first.kind
         has_moved = any(each.kind == "takeover" for each in self.events)
-        return f"{self.first.peer} was lost{', its work moved' if has_moved else ''}"
+        return (
+            f"{self.first.peer} went down{', its replicas moved' if has_moved else ''}"
+        )
 
     @property
     def where(self) -> str:
-        """Return where it happened, or to what."""
+        """Return the site or subject that the events concern."""
         is_loss = self.first.kind == "dead" and self.first.site
         return self.first.site if is_loss else self.first.subject
 
 
 class Day(Struct, frozen=True, kw_only=True):
-    """The stories of a day, newest first."""
+    """The event groups of one day, newest first."""
 
     name: str
     date: str
-    stories: Sequence[Story]
+    groups: Sequence[Story]
 
 
 class EventsPage(Struct, frozen=True, kw_only=True):
-    """Everything on the page of events."""
+    """The data of the events page."""
 
     days: Sequence[Day]
     kinds: Sequence[tuple[Sign, str, bool]]
     newest: int
-    """The number of the newest event there is."""
+    """The ID of the newest event."""
     new: int
-    """Events since the page was made."""
+    """Number of events since the page was rendered."""
     before: int
-    """Older events are those before this one; 0 where there are none."""
+    """The cursor for older events, or 0 if there are none."""
     text: str
 
 
-def page(events: Sequence[Event], asked: Asked, clock: HubClock) -> EventsPage:
-    """Return the events that are asked for."""
-    found = [each for each in events if _is_found(each, asked)]
-    until = [each for each in found if not asked.before or each.id < asked.before]
-    told = list(stories(until))
-    shown = told[:ROWS]
+def page(events: Sequence[Event], filters: Asked, clock: HubClock) -> EventsPage:
+    """Build the page from the events that match the filters."""
+    matching = [each for each in events if _matches(each, filters)]
+    until = [
+        each for each in matching if not filters.before or each.id < filters.before
+    ]
+    grouped = list(groups(until))
+    shown = grouped[:ROWS]
     days = (
-        Day(name=_day(date, clock), date=clock.date(date), stories=tuple(of_day))
+        Day(name=_day(date, clock), date=clock.long_date(date), groups=tuple(of_day))
         for date, of_day in _by_day(shown, clock)
     )
     return EventsPage(
         days=tuple(days),
-        kinds=tuple((sign, text, sign in asked.signs) for sign, text in KINDS.items()),
+        kinds=tuple(
+            (badge, text, badge in filters.badges) for badge, text in KINDS.items()
+        ),
         newest=events[-1].id if events else 0,
-        new=0 if asked.after is None else sum(each.id > asked.after for each in found),
-        before=shown[-1].first.id if len(told) > len(shown) else 0,
-        text=asked.text,
+        new=0
+        if filters.after is None
+        else sum(each.id > filters.after for each in matching),
+        before=shown[-1].first.id if len(grouped) > len(shown) else 0,
+        text=filters.text,
     )
 
 
-def stories(events: Sequence[Event]) -> Iterator[Story]:
-    """Yield events that belong together, the newest story first."""
-    open_: dict[str, list[Event]] = {}
-    closed: list[list[Event]] = []
-    for each in events:
-        about = _about(each)
-        story = open_.get(about)
-        if story is None or each.at - story[-1].at > TOGETHER_FOR:
-            story = open_[about] = []
-            closed.append(story)
-        story.append(each)
-    for story in reversed(closed):
-        signs = [happened.sign(each) for each in story]
-        yield Story(events=story, sign=worst(signs))
+def groups(events: Sequence[Event]) -> Iterator[Story]:
+    """Group related events; yield the newest group first."""
+    latest: dict[str, list[Event]] = {}
+    ordered: list[list[Event]] = []
+    for event in events:
+        topic = _topic(event)
+        group = latest.get(topic)
+        if group is None or event.at - group[-1].at > TOGETHER_FOR:
+            group = latest[topic] = []
+            ordered.append(group)
+        group.append(event)
+    for group in reversed(ordered):
+        badges = [happened.badge(event) for event in group]
+        yield Story(events=group, badge=worst(badges))
 
 
-def _about(event: Event) -> str:
-    """Return what an event is about: the last thing that it names."""
+def _topic(event: Event) -> str:
+    """Return an event's grouping key: its peer, deployment or subject."""
     named = event.peer or event.deployment or event.subject.rpartition(" ")[2]
     return named.partition("@")[0] or event.kind
 
 
-def _is_found(event: Event, asked: Asked) -> bool:
+def _matches(event: Event, filters: Asked) -> bool:
     text = f"{event.subject} {event.kind} {event.text}".lower()
-    return not asked.is_filtered or asked.finds(text, happened.sign(event))
+    return not filters.is_filtered or filters.finds(text, happened.badge(event))
 
 
 def _by_day(
-    told: Iterable[Story], clock: HubClock
+    grouped: Iterable[Story], clock: HubClock
 ) -> Iterator[tuple[float, list[Story]]]:
-    for _, found in groupby(told, key=lambda each: clock.day(each.first.at)):
-        of_day = list(found)
+    for _, same_day in groupby(
+        grouped, key=lambda each: clock.short_date(each.first.at)
+    ):
+        of_day = list(same_day)
         yield of_day[0].first.at, of_day
 
 
 def _day(at: float, clock: HubClock) -> str:
     if clock.is_today(at):
         return "Today"
-    return "Yesterday" if clock.is_today(at + DAY) else clock.day(at)
+    return "Yesterday" if clock.is_today(at + DAY) else clock.short_date(at)

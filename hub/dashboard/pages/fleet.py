@@ -1,4 +1,4 @@
-"""The first page: how the fleet is, what needs a person, every site, what runs."""
+"""The overview page: fleet health, items that need attention, sites, deployments."""
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
 
@@ -6,176 +6,182 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from edge.legible import counted
-from hub.dashboard.pages.asked import ROWS, Asked
-from hub.dashboard.parts import needs, settled, verdict
+from hub.dashboard.pages.filters import ROWS, Asked
+from hub.dashboard.parts import headline, needs, settled
+from hub.dashboard.parts.headline import Verdict
 from hub.dashboard.parts.needs import Need
 from hub.dashboard.parts.settled import Settled
 from hub.dashboard.parts.times import HubClock
-from hub.dashboard.parts.verdict import Verdict
+from hub.dashboard.seen.badges import FACETS, WORST_FIRST, Sign, tally
 from hub.dashboard.seen.deployments import DeploymentLine
 from hub.dashboard.seen.devices import DeviceLine, natural
 from hub.dashboard.seen.jobs import JobLine
 from hub.dashboard.seen.picture import Picture
-from hub.dashboard.seen.signs import FACETS, WORST_FIRST, Sign, tally
 
 NOTES_MAX = 24
-"""Devices of a site that have a sign each; of larger ones they are counted."""
+"""Devices per site that get a badge each; larger sites show counts."""
 WIDE_FROM = 11
 SITES_MAX = 300
-"""Sites that are all drawn; of more, only those where not everything plays."""
+"""Sites shown in full; with more, only those that have a problem are shown."""
 NEEDS_MAX = 30
 TINTS: dict[Sign, tuple[str, str]] = {
-    "down": ("bad", "down"),
-    "look": ("odd", "lost"),
-    "silent": ("hush", "silent"),
-    "alone": ("far", "alone"),
-    "new": ("fresh", "new"),
+    "down": ("tint-down", "down"),
+    "warning": ("tint-warning", "degraded"),
+    "offline": ("tint-muted", "offline"),
+    "isolated": ("tint-isolated", "isolated"),
+    "new": ("tint-new", "new"),
 }
-"""How a site looks that has such a device, and what is said of it."""
+"""A site's worst badge → the CSS class and the label of its tile."""
 
 
 class Tile(Struct, frozen=True, kw_only=True):
-    """A site on the map: its devices as notes on a line."""
+    """A site on the overview map, with one badge per device."""
 
     name: str
     href: str
     tint: str
-    sign: Sign
-    word: str
-    """What is said beside its name, or the number of its devices."""
-    signs: Sequence[Sign]
-    """Of each device, none where there are too many."""
+    badge: Sign
+    state: str
+    """The label next to its name: a problem count, or the number of devices."""
+    badges: Sequence[Sign]
+    """One per device; empty if there are too many devices."""
     counts: Mapping[Sign, int]
 
     @property
     def is_wide(self) -> bool:
-        """Return whether it takes two places."""
-        return len(self.signs) >= WIDE_FROM or not self.signs
+        """Return whether the tile spans two columns."""
+        return len(self.badges) >= WIDE_FROM or not self.badges
 
 
 class Facet(Struct, frozen=True, kw_only=True):
-    """A state to filter by."""
+    """A device state that the user can filter by."""
 
-    sign: str
+    badge: str
     text: str
     is_on: bool
 
 
 class FleetPage(Struct, frozen=True, kw_only=True):
-    """Everything on the first page."""
+    """The data of the overview page."""
 
-    verdict: Verdict
-    needs: Sequence[Need]
-    more_needs: int
-    settled: Sequence[Settled]
-    found: str
-    """How many sites and devices there are, or are found."""
+    headline: Verdict
+    attention: Sequence[Need]
+    more_attention: int
+    recoveries: Sequence[Settled]
+    count_text: str
+    """The number of sites and devices, or of the matching sites."""
     facets: Sequence[Facet]
-    asked: Asked
+    filters: Asked
     tiles: Sequence[Tile]
     more_sites: int
-    """Sites that are not drawn."""
+    """Number of sites that are not shown."""
     rows: Sequence[DeviceLine]
-    rows_found: int
+    row_count: int
     jobs: Sequence[JobLine]
     more_jobs: int
     deployments: Sequence[DeploymentLine]
 
     @property
     def is_empty(self) -> bool:
-        """Return whether nobody ever joined."""
-        return not (self.tiles or self.more_sites or self.asked.is_filtered)
+        """Return whether no device has ever joined."""
+        return not (self.tiles or self.more_sites or self.filters.is_filtered)
 
 
-def page(picture: Picture, asked: Asked, clock: HubClock) -> FleetPage:
-    """Return the first page, with the sites and devices that are asked for."""
-    devices = [each for each in picture.devices.values() if each.word != "revoked"]
-    found = devices
-    if asked.is_filtered:
-        found = [each for each in devices if asked.finds(each.find, each.sign)]
-    sites = {each.site for each in found}
+def page(snapshot: Picture, filters: Asked, clock: HubClock) -> FleetPage:
+    """Build the overview page with the sites and devices that match the filters."""
+    devices = [each for each in snapshot.devices.values() if each.state != "revoked"]
+    matching = devices
+    if filters.is_filtered:
+        matching = [each for each in devices if filters.finds(each.find, each.badge)]
+    sites = {each.site for each in matching}
     shown = (each for each in devices if each.site in sites)
-    tiles = site_tiles(shown, picture.quiet)
+    tiles = site_tiles(shown, snapshot.quiet)
     drawn = tiles
     if len(tiles) > SITES_MAX:
-        drawn = [each for each in tiles if each.sign != "ok" or asked.is_filtered]
-    needed = needs.joined(needs.of(picture), picture)
-    every = len({each.site for each in devices})
+        drawn = [each for each in tiles if each.badge != "ok" or filters.is_filtered]
+    items = needs.joined(needs.of(snapshot), snapshot)
+    site_count = len({each.site for each in devices})
     return FleetPage(
-        verdict=verdict.of(picture),
-        needs=needed[:NEEDS_MAX],
-        more_needs=len(needed[NEEDS_MAX:]),
-        settled=settled.of(picture.losses, picture.backdrop.events, clock),
-        found=f"{len(sites)} of {counted(every, 'site')}"
-        if asked.is_filtered
-        else f"{counted(every, 'site')}, {counted(len(devices), 'device')}",
-        facets=_facets(devices, asked),
-        asked=asked,
+        headline=headline.of(snapshot),
+        attention=items[:NEEDS_MAX],
+        more_attention=len(items[NEEDS_MAX:]),
+        recoveries=settled.of(snapshot.losses, snapshot.backdrop.events, clock),
+        count_text=f"{len(sites)} of {counted(site_count, 'site')}"
+        if filters.is_filtered
+        else f"{counted(site_count, 'site')}, {counted(len(devices), 'device')}",
+        facets=_facets(devices, filters),
+        filters=filters,
         tiles=drawn[:SITES_MAX],
         more_sites=len(tiles) - len(drawn[:SITES_MAX]),
-        rows=asked.cut(sorted(found, key=lambda e: WORST_FIRST.index(e.sign))),
-        rows_found=len(found),
-        jobs=picture.jobs[:ROWS],
-        more_jobs=len(picture.jobs[ROWS:]),
-        deployments=picture.deployments,
+        rows=filters.cut(sorted(matching, key=lambda e: WORST_FIRST.index(e.badge))),
+        row_count=len(matching),
+        jobs=snapshot.jobs[:ROWS],
+        more_jobs=len(snapshot.jobs[ROWS:]),
+        deployments=snapshot.deployments,
     )
 
 
-def site_tiles(devices: Iterable[DeviceLine], quiet: Collection[str]) -> list[Tile]:
-    """Return the sites by name: they keep their places, whatever happens there.
+def site_tiles(
+    devices: Iterable[DeviceLine], maintenance: Collection[str]
+) -> list[Tile]:
+    """Return a tile per site, sorted by name so that tiles never move.
 
-    Where somebody works, nothing there is a surprise.
+    Sites under maintenance are not highlighted.
     """
-    tiles = (_tile(site, found) for site, found in _sites(devices))
-    return [_calm(each) if each.name in quiet else each for each in tiles]
+    tiles = (_tile(site, members) for site, members in _sites(devices))
+    return [
+        _under_maintenance(each) if each.name in maintenance else each for each in tiles
+    ]
 
 
-def _calm(tile: Tile) -> Tile:
-    """Return a site at which somebody works: what plays, and what is set aside."""
-    signs = tuple[Sign, ...]("ok" if e == "ok" else "rest" for e in tile.signs)
-    playing = tile.counts.get("ok", 0)
-    counts: dict[Sign, int] = {"rest": sum(tile.counts.values()) - playing}
+def _under_maintenance(tile: Tile) -> Tile:
+    """Return a tile on which every device that is not healthy shows as inactive."""
+    badges = tuple[Sign, ...]("ok" if e == "ok" else "inactive" for e in tile.badges)
+    online = tile.counts.get("ok", 0)
+    counts: dict[Sign, int] = {"inactive": sum(tile.counts.values()) - online}
     return replace(
         tile,
-        tint="hush",
-        sign="rest",
-        word="maintenance",
-        signs=signs,
-        counts={sign: n for sign, n in {**counts, "ok": playing}.items() if n},
+        tint="tint-muted",
+        badge="inactive",
+        state="maintenance",
+        badges=badges,
+        counts={badge: n for badge, n in {**counts, "ok": online}.items() if n},
     )
 
 
 def _sites(devices: Iterable[DeviceLine]) -> list[tuple[str, list[DeviceLine]]]:
-    found: dict[str, list[DeviceLine]] = {}
-    for each in devices:
-        found.setdefault(each.site, []).append(each)
-    return sorted(found.items(), key=lambda each: natural(each[0]))
+    by_site: dict[str, list[DeviceLine]] = {}
+    for device in devices:
+        by_site.setdefault(device.site, []).append(device)
+    return sorted(by_site.items(), key=lambda device: natural(device[0]))
 
 
 def _tile(site: str, devices: Sequence[DeviceLine]) -> Tile:
-    signs = [each.sign for each in devices]
-    counts = tally(signs)
-    sign = next(iter(counts))
-    tint, said = TINTS.get(sign, ("", ""))
-    is_whole = sign == "silent" and counts[sign] == len(signs) > 1
-    word = said if is_whole else f"{counts[sign]} {said}"
+    badges = [each.badge for each in devices]
+    counts = tally(badges)
+    badge = next(iter(counts))
+    tint, label = TINTS.get(badge, ("", ""))
+    is_whole = badge == "offline" and counts[badge] == len(badges) > 1
+    state = label if is_whole else f"{counts[badge]} {label}"
     return Tile(
         name=site or "no site",
         href="/enrol" if counts.keys() == {"new"} else f"/sites/{site}",
         tint=tint,
-        sign=sign,
-        word=word if tint else str(len(signs)),
-        signs=signs if len(signs) <= NOTES_MAX else (),
+        badge=badge,
+        state=state if tint else str(len(badges)),
+        badges=badges if len(badges) <= NOTES_MAX else (),
         counts=counts,
     )
 
 
-def _facets(devices: Iterable[DeviceLine], asked: Asked) -> list[Facet]:
-    counts = tally(each.sign for each in devices)
+def _facets(devices: Iterable[DeviceLine], filters: Asked) -> list[Facet]:
+    counts = tally(each.badge for each in devices)
     return [
         Facet(
-            sign=sign, text=f"{said} {counts.get(sign, 0)}", is_on=sign in asked.signs
+            badge=badge,
+            text=f"{label} {counts.get(badge, 0)}",
+            is_on=badge in filters.badges,
         )
-        for sign, said in FACETS.items()
-        if sign in counts or sign in asked.signs
+        for badge, label in FACETS.items()
+        if badge in counts or badge in filters.badges
     ]

@@ -1,4 +1,4 @@
-"""A device's page: where its work is, who says so, what to do, what it is."""
+"""The device page: replicas, status evidence, metrics, commands and hardware."""
 
 from collections.abc import Iterator, Mapping, Sequence
 
@@ -13,83 +13,83 @@ from hub.dashboard.parts import charts, happened, needs
 from hub.dashboard.parts.charts import Chart
 from hub.dashboard.parts.happened import Told
 from hub.dashboard.parts.needs import Need, Step
-from hub.dashboard.parts.settled import spelled as lasted
+from hub.dashboard.parts.settled import spelled as format_downtime
 from hub.dashboard.parts.times import HubClock
+from hub.dashboard.seen.badges import Sign, tally
 from hub.dashboard.seen.devices import DeviceLine, sentence, shortened
 from hub.dashboard.seen.picture import Picture
 from hub.dashboard.seen.replicas import Replica
-from hub.dashboard.seen.signs import Sign, tally
 
 GIB = 1024**3
 EVENTS_MAX = 8
 TITLES = {
-    "ready": "plays",
-    "down": "does not play all it should",
+    "ready": "is online",
+    "down": "has replicas that are down",
     "dead": "is dead",
-    "offline": "is silent",
-    "relayed": "lost the hub",
-    "cut from hub": "lost the hub",
-    "partitioned": "lost the others",
-    "pending": "waits to be let in",
+    "offline": "is offline",
+    "relayed": "cannot reach the hub",
+    "cut from hub": "cannot reach the hub",
+    "partitioned": "cannot reach its neighbours",
+    "pending": "is awaiting approval",
     "drained": "is drained",
-    "cordoned": "gets nothing new",
-    "leaving": "said goodbye",
-    "revoked": "is trusted no longer",
-    "not ready": "can run nothing",
+    "cordoned": "is cordoned",
+    "leaving": "has shut down",
+    "revoked": "is revoked",
+    "not ready": "cannot run containers",
 }
 
 
 class Work(Struct, frozen=True, kw_only=True):
-    """A replica that the device has, or had."""
+    """A replica that the device runs, or ran before a failover."""
 
     replica: Replica
     node: str
-    """Where it is now, "" for nowhere."""
+    """The other device that runs it now, or ""."""
     where: str
     logs: str
-    """The command that shows what it says."""
-    unanswered: str = ""
-    """For how long nobody answered, where it had to move."""
+    """The command that shows its logs."""
+    downtime: str = ""
+    """How long it was or has been unavailable after the device went down."""
 
 
 class NodePage(Struct, frozen=True, kw_only=True):
-    """Everything on a device's page."""
+    """The data of the device page."""
 
     line: DeviceLine
     title: str
     text: Sequence[tuple[Sign, str]]
-    """How its work is; the first of it with its sign."""
+    """Replica counts by state; the first is shown with its badge."""
     reason: str
-    """Who says so."""
-    needs: Sequence[Need]
-    """What there is to know beside that."""
-    work: Sequence[Work]
+    """The evidence for the device's state."""
+    attention: Sequence[Need]
+    """Alerts and maintenance notices for the device."""
+    replicas: Sequence[Work]
     events: Sequence[Told]
     charts: Sequence[Chart]
     steps: Sequence[Step]
-    pairs: Sequence[tuple[str, str]]
+    facts: Sequence[tuple[str, str]]
     fingerprint: str
 
 
-def page(picture: Picture, name: str, clock: HubClock) -> NodePage | None:
-    """Return the page of a device, None if there is none of that name."""
-    line = picture.devices.get(name)
-    if line is None:
+def page(snapshot: Picture, name: str, clock: HubClock) -> NodePage | None:
+    """Build a device's page, or return None if it does not exist."""
+    device = snapshot.devices.get(name)
+    if device is None:
         return None
-    view = picture.rollouts.fleet
+    view = snapshot.rollouts.fleet
     row = rows.node(view, view.standings[NodeName(name)])
-    drawn = charts.of(picture.backdrop.measurements, name, clock.now)
+    drawn = charts.of(snapshot.backdrop.measurements, name, clock.now)
     return NodePage(
-        line=line,
-        title=f"{name} {TITLES.get(line.word, f'is {line.word}')}.",
-        text=tuple(_balance(line)),
-        reason=sentence(line.reason),
-        needs=needs.at(picture, line.site, {name}),
-        work=tuple(_work(line, _seconds(picture, line), clock)),
-        events=happened.at_node(picture.backdrop.events, name, EVENTS_MAX),
+        line=device,
+        title=f"{name} {TITLES.get(device.state, f'is {device.state}')}.",
+        text=tuple(_replica_counts(device)),
+        reason=sentence(device.reason),
+        attention=needs.at(snapshot, device.site, {name}),
+        replicas=tuple(_replicas(device, _downtimes(snapshot, device), clock)),
+        events=happened.at_node(snapshot.backdrop.events, name, EVENTS_MAX),
         charts=drawn if any("L" in each.line for each in drawn) else (),
-        steps=tuple(_steps(line, row)),
-        pairs=tuple(_pairs(row, clock)),
+        steps=tuple(_steps(device, row)),
+        facts=tuple(_facts(row, clock)),
         fingerprint=spelled(row.id),
     )
 
@@ -100,81 +100,85 @@ def spelled(device: str) -> str:
     return " ".join(digits[i : i + 4] for i in range(0, len(digits), 4))
 
 
-def _balance(line: DeviceLine) -> Iterator[tuple[Sign, str]]:
-    """Yield how many of its replicas are how, the worst first."""
-    said = {"down": "down", "ok": "healthy"}
-    signs = tally(each.sign for each in line.replicas)
-    for sign, count in signs.items():
-        word = said.get(sign) or next(e.word for e in line.replicas if e.sign == sign)
-        verb = "" if word in {"alone", "waits"} else "is " if count == 1 else "are "
-        yield sign, f"{counted(count, 'replica')} {verb}{word}"
-    if line.moved:
-        yield "ok", f"{len(line.moved)} moved to neighbours"
+def _replica_counts(device: DeviceLine) -> Iterator[tuple[Sign, str]]:
+    """Yield the number of replicas in each state, worst first."""
+    labels = {"down": "down", "ok": "healthy"}
+    badges = tally(each.badge for each in device.replicas)
+    for badge, count in badges.items():
+        state = labels.get(badge) or next(
+            e.state for e in device.replicas if e.badge == badge
+        )
+        verb = "is" if count == 1 else "are"
+        yield badge, f"{counted(count, 'replica')} {verb} {state}"
+    if device.moved:
+        yield "ok", f"{len(device.moved)} moved to neighbours"
 
 
-def _seconds(picture: Picture, line: DeviceLine) -> Mapping[str, float]:
-    """Return for how long each slot that moved had no answer, as its taker says."""
-    loss = next((each for each in picture.losses if each.peer == line.name), None)
-    moves = loss.moves.values() if loss and line.word == "dead" else ()
+def _downtimes(snapshot: Picture, device: DeviceLine) -> Mapping[str, float]:
+    """Return each moved slot's downtime, as reported by its new device."""
+    loss = next((each for each in snapshot.losses if each.peer == device.name), None)
+    moves = loss.moves.values() if loss and device.state == "dead" else ()
     return {each.slot: each.served_after for each in moves if each.served_after}
 
 
-def _work(
-    line: DeviceLine, seconds: Mapping[str, float], clock: HubClock
+def _replicas(
+    device: DeviceLine, downtimes: Mapping[str, float], clock: HubClock
 ) -> Iterator[Work]:
-    for each in (*line.replicas, *line.moved):
-        row = each.row
-        is_here = row.node == line.name
-        is_down = each.sign == "down" and line.word == "dead"
-        bound = ": it belongs to this device" if each.is_bound else ""
+    for replica in (*device.replicas, *device.moved):
+        row = replica.row
+        is_here = row.node == device.name
+        is_down = replica.badge == "down" and device.state == "dead"
+        bound = ": it is bound to this device" if replica.is_bound else ""
         where = f"nowhere{bound}" if is_down else "here"
         yield Work(
-            replica=each,
+            replica=replica,
             node="" if is_here else row.node,
-            where=where if is_here else shortened(row.node, line.site),
-            logs=f"edgectl logs {each.workload}",
-            unanswered=clock.ago(line.since)
+            where=where if is_here else shortened(row.node, device.site),
+            logs=f"edgectl logs {replica.workload}",
+            downtime=clock.age(device.since)
             if is_down
-            else lasted(seconds[row.slot])
-            if row.slot in seconds
+            else format_downtime(downtimes[row.slot])
+            if row.slot in downtimes
             else "",
         )
 
 
-def _steps(line: DeviceLine, row: NodeRow) -> Iterator[Step]:
-    """Yield what makes sense now, the likeliest first."""
-    name = line.name
-    if line.word == "revoked":
+def _steps(device: DeviceLine, row: NodeRow) -> Iterator[Step]:
+    """Yield the actions that apply now, the most likely first."""
+    name = device.name
+    if device.state == "revoked":
         return
-    if line.word == "pending":
+    if device.state == "pending":
         text = "Compare its fingerprint with the one on its own screen first."
         command = f"edgectl node approve {name}"
-        yield Step(name="Let it in", hint="it may run", text=text, command=command)
-    if line.word in {"dead", "offline"}:
-        text = "When it is back, the work that moved stays where it has run longest."
+        yield Step(
+            name="Approve", hint="let it run replicas", text=text, command=command
+        )
+    if device.state in {"dead", "offline"}:
+        text = "When it is back, moved replicas stay where they have run longest."
         hint = "power, network cable, its screen"
-        yield Step(name="Look", hint=hint, text=text)
+        yield Step(name="Check", hint=hint, text=text)
     if row.scheduling != "active":
         command = f"edgectl node uncordon {name}"
-        yield Step(name="Use it again", hint="it may get new work", command=command)
-    elif line.word != "pending":
-        hint = "give it nothing new"
+        yield Step(name="Uncordon", hint="allow new replicas", command=command)
+    elif device.state != "pending":
+        hint = "schedule no new replicas"
         command = f"edgectl node cordon {name}"
-        yield Step(name="Set aside", hint=hint, command=command)
-    if row.reporting and row.scheduling != "drained" and line.replicas:
-        moving = sum(not each.is_bound for each in line.replicas)
-        text = f"{counted(moving, 'replica')} may move; the rest stops."
+        yield Step(name="Cordon", hint=hint, command=command)
+    if row.reporting and row.scheduling != "drained" and device.replicas:
+        moving = sum(not each.is_bound for each in device.replicas)
+        text = f"{counted(moving, 'replica')} can move; the others stop."
         command = f"edgectl node drain {name}"
-        yield Step(name="Empty it", hint="before repairs", text=text, command=command)
+        yield Step(name="Drain", hint="before repairs", text=text, command=command)
     sealed = counted(len(row.sealed), "secret")
-    them = f" Set the {sealed} that it can read anew." if row.sealed else ""
-    text = f"It is trusted no longer.{them}"
+    them = f" Rotate the {sealed} that it can read." if row.sealed else ""
+    text = f"The fleet stops trusting it.{them}"
     command = f"edgectl node revoke {name}"
-    yield Step(name="Replace", hint="it is gone for good", text=text, command=command)
+    yield Step(name="Revoke", hint="it is gone for good", text=text, command=command)
 
 
-def _pairs(row: NodeRow, clock: HubClock) -> Iterator[tuple[str, str]]:
-    """Yield what the device is."""
+def _facts(row: NodeRow, clock: HubClock) -> Iterator[tuple[str, str]]:
+    """Yield the device's properties as label and value."""
     if row.facts:
         yield from _hardware(row.facts)
     if row.address:
@@ -186,8 +190,8 @@ def _pairs(row: NodeRow, clock: HubClock) -> Iterator[tuple[str, str]]:
         yield "Secrets", few(row.sealed, at_most=12)
     if row.version:
         yield "Software", f"edge-node {row.version}"
-    by_token = f"by token {row.voucher}" if row.voucher else ""
-    joined = clock.day(row.joined_at) if row.joined_at else ""
+    by_token = f"with token {row.voucher}" if row.voucher else ""
+    joined = clock.short_date(row.joined_at) if row.joined_at else ""
     if joined or by_token:
         yield "Joined", ", ".join(filter(None, (joined, by_token)))
 

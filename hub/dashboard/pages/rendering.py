@@ -1,8 +1,8 @@
-"""Prints pages with Jinja2: the only import of it.
+"""Renders pages with Jinja2; the only module that imports it.
 
-Every text is escaped, and shown without what could act: a name with markup, or with
-signs that turn text around, stays a name. A page marks its live parts itself, with
-``{% call live("name") %}``: one element each, whose ``id`` is that name.
+All text is escaped and stripped of control characters, so markup or bidirectional
+overrides in a name have no effect. A template marks each live part with ``{% call
+live("name") %}``: a single element whose ``id`` is that name.
 """
 
 from collections.abc import Callable, Mapping
@@ -14,15 +14,15 @@ from msgspec import Struct, field
 
 from edge.legible import plain
 
-OK, UNAUTHORISED, NOT_FOUND, FAILED = 200, 401, 404, 500
+OK, NOT_FOUND = 200, 404
 
 
 class Shown(Struct, frozen=True, kw_only=True):
-    """A page, whole and in its live parts."""
+    """A rendered page: its full HTML and its live parts."""
 
     page: str
     parts: Mapping[str, str] = field(default_factory=dict)
-    """Id → the element of that id, as it is in the page."""
+    """Element ID → that element's HTML."""
     status: int = OK
 
 
@@ -45,12 +45,12 @@ def _environment() -> Environment:
         autoescape=True,
         undefined=StrictUndefined,
         trim_blocks=False,
-        finalize=_harmless,
+        finalize=_sanitise,
     )
 
 
-def _harmless(value: object) -> object:
-    """Return a value as it is printed; markup of our own templates stays as it is."""
+def _sanitise(value: object) -> object:
+    """Remove control characters from a value; our own markup is left unchanged."""
     if type(value) is str and not value.isprintable():
         return plain(" ".join(value.split()))
     return value

@@ -1,5 +1,5 @@
-"""Open this to change a part of the dashboard's pages: headlines, needs, waves, charts.
+"""Components of dashboard pages: headlines, attention list, waves, charts, mesh.
 
-Each is folded from the picture of the fleet (`hub.dashboard.seen`) and printed by the
-templates of `hub.dashboard.pages`.
+Each is built from the fleet snapshot and rendered by the templates in
+`hub.dashboard.pages`.
 """

@@ -1,4 +1,4 @@
-"""Who calls whom at a site, by what operators signed, and its tunnels to others."""
+"""A site's services with their allowed callers (network policy), and its tunnels."""
 
 from collections.abc import Iterable, Sequence
 
@@ -6,21 +6,21 @@ from msgspec import Struct
 
 from edge.legible import few
 from edge.services import policy
+from hub.dashboard.seen.badges import Sign
 from hub.dashboard.seen.devices import DeviceLine
 from hub.dashboard.seen.picture import Picture
 from hub.dashboard.seen.replicas import SERVES_FIRST, Replica
-from hub.dashboard.seen.signs import Sign
 
 
 class Called(Struct, frozen=True, kw_only=True):
-    """A service that answers at a site."""
+    """A service that runs at a site, with its health and allowed callers."""
 
     name: str
     """``shop/db``."""
     deployment: str
     callers: str
-    sign: Sign
-    word: str
+    badge: Sign
+    state: str
 
 
 class Way(Struct, frozen=True, kw_only=True):
@@ -28,59 +28,59 @@ class Way(Struct, frozen=True, kw_only=True):
 
     site: str
     ends: str
-    """Its two devices."""
-    sign: Sign
-    word: str
+    """The gateway devices at its two ends."""
+    badge: Sign
+    state: str
 
 
-def ways(picture: Picture, site: str) -> Sequence[Way]:
-    """Return the tunnels of a site to others, and whether anything passes."""
-    ledger = picture.rollouts.fleet.ledger
+def tunnels(snapshot: Picture, site: str) -> Sequence[Way]:
+    """Return a site's tunnels to other sites, and whether each carries traffic."""
+    ledger = snapshot.rollouts.fleet.ledger
     plan = ledger.plans.get(site)
     return tuple(
         Way(
-            site=door.site,
+            site=gateway.site,
             ends=" ↔ ".join(
                 ledger.members[each].member.name
-                for each in (door.by, door.device)
+                for each in (gateway.by, gateway.device)
                 if each in ledger.members
             ),
-            sign="ok" if door.port in picture.passing else "down",
-            word="passes" if door.port in picture.passing else "nothing is heard",
+            badge="ok" if gateway.port in snapshot.passing else "down",
+            state="connected" if gateway.port in snapshot.passing else "no traffic",
         )
-        for door in (plan.doors if plan else ())
+        for gateway in (plan.doors if plan else ())
     )
 
 
-def at(picture: Picture, devices: Iterable[DeviceLine]) -> Sequence[Called]:
-    """Return the services that some of these devices have a replica of, by name."""
-    copies: dict[str, list[Replica]] = {}
-    for each in devices:
-        for replica in each.replicas:
-            copies.setdefault(replica.workload, []).append(replica)
-    deployments = picture.rollouts.fleet.ledger.deployments
-    here = {name.partition("/")[0] for name in copies}
+def at(snapshot: Picture, devices: Iterable[DeviceLine]) -> Sequence[Called]:
+    """Return the services that have a replica on these devices, by name."""
+    replicas: dict[str, list[Replica]] = {}
+    for item in devices:
+        for replica in item.replicas:
+            replicas.setdefault(replica.workload, []).append(replica)
+    deployments = snapshot.rollouts.fleet.ledger.deployments
+    here = {name.partition("/")[0] for name in replicas}
     served = policy.services({k: v for k, v in deployments.items() if k in here})
     return tuple(
-        _called(each.deployment, each.name, callers, copies[each.name])
-        for each in served
-        if each.name in copies
-        for callers in [policy.callers(deployments, each.deployment, each.workload)]
+        _service(item.deployment, item.name, callers, replicas[item.name])
+        for item in served
+        if item.name in replicas
+        for callers in [policy.callers(deployments, item.deployment, item.workload)]
     )
 
 
-def _called(
+def _service(
     deployment: str,
     name: str,
     callers: Iterable[tuple[str, str]],
-    copies: Sequence[Replica],
+    replicas: Sequence[Replica],
 ) -> Called:
-    others = [f"{of}/{caller}" for of, caller in callers if of != deployment]
-    healthy = sum(each.sign == "ok" for each in copies)
+    others = [f"{owner}/{caller}" for owner, caller in callers if owner != deployment]
+    healthy = sum(each.badge == "ok" for each in replicas)
     return Called(
         name=name,
         deployment=deployment,
         callers=few([f"all of {deployment}", *others]),
-        sign=min((each.sign for each in copies), key=SERVES_FIRST.index),
-        word=f"{healthy} of {len(copies)} healthy",
+        badge=min((each.badge for each in replicas), key=SERVES_FIRST.index),
+        state=f"{healthy} of {len(replicas)} healthy",
     )

@@ -1,4 +1,4 @@
-"""A day of a device as small charts: lines of an SVG, without any script."""
+"""A device's metrics of the last day as small SVG charts that need no script."""
 
 from collections.abc import Callable, Iterator, Sequence
 from itertools import pairwise
@@ -13,11 +13,11 @@ WIDTH, HEIGHT = 288, 40
 CPU, MEMORY, HEAT = "cpu_percent", "mem_used_bytes", "temp_c"
 RECEIVED, SENT = "net_rx_bytes", "net_tx_bytes"
 GAP, STEPS = 900.0, 3
-"""Seconds, and usual steps, without a value after which the line is not drawn on."""
+"""A line breaks after this many seconds, and typical intervals, without a value."""
 KIB, MIB = 1024.0, 1024.0**2
 PERCENT = 100.0
 HOT = 100.0
-"""Degrees at which a chart of temperatures ends: boards slow down long before."""
+"""Degrees at the top of the temperature chart; boards throttle well below it."""
 
 
 class Chart(Struct, frozen=True, kw_only=True):
@@ -32,17 +32,17 @@ class Chart(Struct, frozen=True, kw_only=True):
 
 
 def of(history: History | None, node: str, now: float) -> tuple[Chart, ...]:
-    """Return the charts of a device, as far as it told anything."""
+    """Return a chart for each metric that the device has reported."""
     if history is None:
         return ()
-    found = history.day(node, (CPU, MEMORY, HEAT, RECEIVED, SENT))
-    day = {key: [e for e in row if now - e.at <= DAY] for key, row in found.items()}
-    traffic = _sum(_speeds(day[RECEIVED]), _speeds(day[SENT]))
+    series = history.day(node, (CPU, MEMORY, HEAT, RECEIVED, SENT))
+    day = {key: [e for e in row if now - e.at <= DAY] for key, row in series.items()}
+    traffic = _sum(_rates(day[RECEIVED]), _rates(day[SENT]))
     memory = history.latest(node).get("mem_total_bytes", 0.0)
     drawn = (
-        _chart("Processor", day[CPU], now, _percent, PERCENT),
+        _chart("CPU", day[CPU], now, _percent, PERCENT),
         _chart("Memory", day[MEMORY], now, _memory, memory),
-        _chart("Temperature", day[HEAT], now, _heat, HOT),
+        _chart("Temperature", day[HEAT], now, _celsius, HOT),
         _chart("Network", traffic, now, _speed),
     )
     return tuple(each for each in drawn if each is not None)
@@ -52,37 +52,37 @@ def _chart(
     name: str,
     samples: Sequence[Point],
     now: float,
-    spell: Callable[[float], str],
+    format_value: Callable[[float], str],
     top: float = 0.0,
 ) -> Chart | None:
-    """Return a chart from nothing up to ``top``, or to its highest value."""
+    """Return a chart scaled from 0 to ``top``, or to its highest value."""
     if not samples:
         return None
     low, high = min(e.low for e in samples), max(e.high for e in samples)
     scale = max(top, high) or 1.0
 
-    def place(at: float, value: float) -> str:
+    def point(at: float, value: float) -> str:
         x = WIDTH * (1 - (now - at) / DAY)
         return f"{x:.1f} {HEIGHT * (1 - min(max(value, 0.0) / scale, 1.0)):.1f}"
 
     line, band = [], []
-    for part in _parts(samples):
-        tops = [place(each.at, each.high) for each in part]
-        bottoms = [place(each.at, each.low) for each in reversed(part)]
-        line.append("M" + "L".join(place(each.at, each.last) for each in part))
+    for part in _segments(samples):
+        tops = [point(each.at, each.high) for each in part]
+        bottoms = [point(each.at, each.low) for each in reversed(part)]
+        line.append("M" + "L".join(point(each.at, each.last) for each in part))
         band.append("M" + "L".join((*tops, *bottoms)) + "Z")
     return Chart(
         name=name,
-        newest=spell(samples[-1].last),
-        lowest=spell(low),
-        highest=spell(high),
+        newest=format_value(samples[-1].last),
+        lowest=format_value(low),
+        highest=format_value(high),
         line="".join(line),
         band="".join(band),
     )
 
 
-def _parts(samples: Sequence[Point]) -> Iterator[Sequence[Point]]:
-    """Yield stretches without a gap."""
+def _segments(samples: Sequence[Point]) -> Iterator[Sequence[Point]]:
+    """Yield the runs of samples that have no gap."""
     steps = [after.at - before.at for before, after in pairwise(samples)]
     gap = max(GAP, STEPS * median(steps)) if steps else GAP
     begin = 0
@@ -93,13 +93,13 @@ def _parts(samples: Sequence[Point]) -> Iterator[Sequence[Point]]:
     yield samples[begin:]
 
 
-def _speeds(counter: Sequence[Point]) -> dict[float, float]:
-    """Return how quickly a counter grew until each moment; it may begin again at 0."""
+def _rates(counter: Sequence[Point]) -> dict[float, float]:
+    """Return a counter's rate at each time, allowing for resets to 0."""
     return {
-        after.at: (grown if grown >= 0 else after.last) / (after.at - before.at)
+        after.at: (increase if increase >= 0 else after.last) / (after.at - before.at)
         for before, after in pairwise(counter)
         if after.at > before.at
-        for grown in [after.last - before.last]
+        for increase in [after.last - before.last]
     }
 
 
@@ -113,7 +113,7 @@ def _percent(value: float) -> str:
     return f"{value:.0f} %"
 
 
-def _heat(value: float) -> str:
+def _celsius(value: float) -> str:
     return f"{value:.0f} °C"
 
 

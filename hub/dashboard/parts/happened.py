@@ -1,4 +1,4 @@
-"""What the hub's events mean to people: a sign for each kind."""
+"""The status badge of each event kind, and the event log of one device."""
 
 import re
 from collections.abc import Iterable, Mapping, Sequence
@@ -6,74 +6,80 @@ from collections.abc import Iterable, Mapping, Sequence
 from msgspec import Struct
 
 from edge.api.hub import Event
-from hub.dashboard.seen.signs import Sign
+from hub.dashboard.seen.badges import Sign
 
 TOGETHER_FOR = 60.0
-"""Seconds within which several devices tell of the same."""
+"""Seconds within which the same event from several devices is shown once."""
 WORD = re.compile(r"[a-z0-9-]+")
 SIGNS: Mapping[str, Sign] = {
     "accepted": "busy",
-    "alarm": "look",
-    "bad": "look",
-    "cut": "look",
-    "damaged": "look",
+    "alarm": "warning",
+    "bad": "warning",
+    "cut": "warning",
+    "damaged": "warning",
     "dead": "down",
-    "disconnected": "alone",
-    "failed": "look",
-    "leaving": "rest",
-    "lost": "silent",
-    "moved": "look",
-    "refused": "look",
-    "revoked": "rest",
+    "disconnected": "isolated",
+    "failed": "warning",
+    "leaving": "inactive",
+    "lost": "offline",
+    "moved": "warning",
+    "refused": "warning",
+    "revoked": "inactive",
     "rollout": "busy",
-    "silent": "silent",
-    "suspect": "silent",
-    "takeover": "look",
+    "silent": "offline",
+    "suspect": "offline",
+    "takeover": "warning",
     "trial": "busy",
     "unplaced": "down",
-    "unplanned": "look",
-    "weak": "look",
+    "unplanned": "warning",
+    "weak": "warning",
 }
-"""What is not here went as it should."""
+"""Event kind → badge. Kinds that are not listed are "ok"."""
 
 
-def sign(event: Event) -> Sign:
-    """Return the sign of an event."""
+def badge(event: Event) -> Sign:
+    """Return the status badge of an event."""
     if event.kind == "run" and event.outcome != "done":
-        return "look"
+        return "warning"
     return SIGNS.get(event.kind, "ok")
 
 
 class Told(Struct, frozen=True, kw_only=True):
-    """What happened to a device, in one line however many say so."""
+    """One line of a device's event log, merged from equivalent events."""
 
     at: float
-    sign: Sign
+    badge: Sign
     text: str
 
 
 def at_node(events: Iterable[Event], node: str, at_most: int) -> tuple[Told, ...]:
-    """Return what happened to a device last, the newest first."""
-    found: dict[tuple[str, str, int], list[Event]] = {}
-    for each in events:
-        is_named = node in {each.node, each.peer} or node in WORD.findall(each.subject)
+    """Return a device's latest events, newest first."""
+    groups: dict[tuple[str, str, int], list[Event]] = {}
+    for event in events:
+        is_named = node in {event.node, event.peer} or node in WORD.findall(
+            event.subject
+        )
         if is_named:
-            key = (each.kind, each.slot or each.peer, int(each.at // TOGETHER_FOR))
-            found.setdefault(key, []).append(each)
-    newest = sorted(found.values(), key=lambda same: same[0].at)[-at_most:]
+            key = (event.kind, event.slot or event.peer, int(event.at // TOGETHER_FOR))
+            groups.setdefault(key, []).append(event)
+    newest = sorted(groups.values(), key=lambda group: group[0].at)[-at_most:]
     return tuple(
-        Told(at=same[0].at, sign=sign(same[0]), text=_said(same, node))
-        for same in reversed(newest)
+        Told(at=group[0].at, badge=badge(group[0]), text=_summarise(group, node))
+        for group in reversed(newest)
     )
 
 
-def _said(same: Sequence[Event], node: str) -> str:
-    """Return a sentence for events that say the same of a device."""
-    first, by = same[0], {each.node for each in same}
+def _summarise(group: Sequence[Event], node: str) -> str:
+    """Return one sentence for equivalent events about a device."""
+    first, reporters = group[0], {each.node for each in group}
     if first.kind == "dead" and first.peer == node:
-        who = "1 neighbour says" if len(by) == 1 else f"{len(by)} neighbours agree"
+        who = (
+            "1 neighbour reports"
+            if len(reporters) == 1
+            else f"{len(reporters)} neighbours agree"
+        )
         return f"{who} that it is dead"
     if first.kind == "takeover" and first.peer == node and first.node:
-        return f"{first.node} took {first.slot} over, in term {first.term}"
+        return f"{first.node} took over {first.slot}, in term {first.term}"
     about = f"{first.subject} ".removeprefix(f"{node} ").strip()
     return ": ".join(filter(None, (about, first.text))) or first.kind

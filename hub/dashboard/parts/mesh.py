@@ -1,4 +1,4 @@
-"""Who hears whom at a site: a picture for a few devices, and the same as a table."""
+"""Mesh connectivity at a small site, as an SVG diagram and as a table."""
 
 from collections.abc import Iterator, Mapping, Sequence
 from itertools import combinations
@@ -14,32 +14,32 @@ from hub.dashboard.seen.losses import Loss
 from hub.fleet.devices import Standing
 
 DRAWN_MAX = 12
-"""Devices of a site that are still told apart in a picture."""
+"""The most devices that a diagram can show legibly."""
 MIDDLE, RADIUS = (210.0, 168.0), 112.0
 BESIDE, ABOVE, BELOW = 15.0, 20.0, 27.0
-"""Distances of a name from its dot."""
+"""Pixels between a device's dot and its label."""
 BOW, CLEAR, TIP = 26.0, 14.0, (9.0, 4.0)
-"""How far an arrow bends outwards, begins and ends beside its dots; its head."""
+"""Pixels: an arrow's outward bend, its distance from the dots, its head's size."""
 HEARD = frozenset({"yes", "through others"})
 
 Hears = Mapping[tuple[str, str], str]
-"""Who, and whom → ``yes``, ``no``, ``through others``; nothing where nobody tells."""
+"""(Device, peer) → ``yes``, ``no`` or ``through others``; absent if unreported."""
 
 
 class Dot(Struct, frozen=True, kw_only=True):
-    """A device in the picture."""
+    """A device's position and label in the diagram."""
 
     name: str
     x: float
     y: float
-    is_heard: bool
+    is_reachable: bool
     text_x: float
     text_y: float
     anchor: str
 
 
 class Arrow(Struct, frozen=True, kw_only=True):
-    """Work on its way from the lost device to a neighbour."""
+    """An arrow from a failed device to the neighbour that took over its replicas."""
 
     text: str
     line: str
@@ -50,7 +50,7 @@ class Arrow(Struct, frozen=True, kw_only=True):
 
 
 class Row(Struct, frozen=True, kw_only=True):
-    """What one device says of each."""
+    """One device's row in the reachability table."""
 
     name: str
     cells: Sequence[str]
@@ -58,79 +58,79 @@ class Row(Struct, frozen=True, kw_only=True):
 
 
 class Mesh(Struct, frozen=True, kw_only=True):
-    """The picture, and its words."""
+    """The mesh diagram, with its text description and its table."""
 
-    says: str
+    description: str
     dots: Sequence[Dot]
     lines: Sequence[tuple[Dot, Dot, bool]]
-    """Two that hear each other, and whether only through others."""
+    """Pairs of connected devices, and whether the link is only indirect."""
     arrows: Sequence[Arrow]
     rows: Sequence[Row]
 
 
 def of(
     devices: Sequence[DeviceLine],
-    standings: Mapping[NodeName, Standing],
+    statuses: Mapping[NodeName, Standing],
     loss: Loss | None = None,
 ) -> Mesh | None:
-    """Return who hears whom, None where there are too few or too many.
+    """Return the site's mesh, or None if it has too few or too many devices.
 
-    ``loss`` is that of a device that is still gone.
+    ``loss`` is the failure of a device that is still down.
     """
     if not 1 < len(devices) <= DRAWN_MAX:
         return None
-    hears = _told(devices, standings)
-    if not hears:
+    links = _reported_links(devices, statuses)
+    if not links:
         return None
-    unheard = [each for each in devices if not _is_heard(each.name, hears)]
-    first = devices.index(unheard[0]) if unheard else 0
+    unreachable = [each for each in devices if not _is_reachable(each.name, links)]
+    first = devices.index(unreachable[0]) if unreachable else 0
     around = [*devices[first:], *devices[:first]]
     dots = {
-        each.name: _dot(each, i, len(around), hears) for i, each in enumerate(around)
+        each.name: _dot(each, i, len(around), links) for i, each in enumerate(around)
     }
     return Mesh(
-        says=_says(len(devices), [each.short for each in unheard]),
+        description=_describe(len(devices), [each.short_name for each in unreachable]),
         dots=tuple(dots.values()),
         lines=tuple(
             (dots[a.name], dots[b.name], "through others" in both)
             for a, b in combinations(around, 2)
-            for both in [{hears.get((a.name, b.name)), hears.get((b.name, a.name))}]
+            for both in [{links.get((a.name, b.name)), links.get((b.name, a.name))}]
             if both & HEARD and "no" not in both
         ),
         arrows=tuple(_arrows(loss, dots)) if loss else (),
-        rows=tuple(_row(each, devices, hears) for each in devices),
+        rows=tuple(_row(each, devices, links) for each in devices),
     )
 
 
-def _told(
-    devices: Sequence[DeviceLine], standings: Mapping[NodeName, Standing]
+def _reported_links(
+    devices: Sequence[DeviceLine], statuses: Mapping[NodeName, Standing]
 ) -> Hears:
-    """Return what those say whom the hub hears: the others' last word is old."""
+    """Return the links that online devices report; other reports are stale."""
     names = {each.name for each in devices}
     return {
-        (each.name, said.name): _how(said)
+        (each.name, peer.name): _link_state(peer)
         for each in devices
-        if each.word not in {"dead", "offline", "relayed", "cut from hub", "pending"}
-        for heard in [standings[NodeName(each.name)].heard]
-        if heard is not None
-        for said in heard.report.neighbours
-        if said.name in names and said.state != "unknown"
+        if each.state not in {"dead", "offline", "relayed", "cut from hub", "pending"}
+        for latest in [statuses[NodeName(each.name)].heard]
+        if latest is not None
+        for peer in latest.report.neighbours
+        if peer.name in names and peer.state != "unknown"
     }
 
 
-def _how(said: Neighbour) -> str:
-    if said.state != "alive":
+def _link_state(peer: Neighbour) -> str:
+    if peer.state != "alive":
         return "no"
-    return "through others" if said.path else "yes"
+    return "through others" if peer.path else "yes"
 
 
-def _is_heard(name: str, hears: Hears) -> bool:
-    said = {how for (_, whom), how in hears.items() if whom == name}
-    return bool(said & HEARD) or not said
+def _is_reachable(name: str, links: Hears) -> bool:
+    states = {how for (_, whom), how in links.items() if whom == name}
+    return bool(states & HEARD) or not states
 
 
-def _dot(device: DeviceLine, place: int, of_all: int, hears: Hears) -> Dot:
-    angle = 2 * pi * place / of_all
+def _dot(device: DeviceLine, index: int, count: int, links: Hears) -> Dot:
+    angle = 2 * pi * index / count
     right, up = sin(angle), cos(angle)
     x, y = MIDDLE[0] + RADIUS * right, MIDDLE[1] - RADIUS * up
     is_upright = abs(right) < 0.1  # noqa: PLR2004 - straight above or below the middle
@@ -140,10 +140,10 @@ def _dot(device: DeviceLine, place: int, of_all: int, hears: Hears) -> Dot:
         side = 1 if right > 0 else -1
         text, anchor = (x + BESIDE * side, y + 5), "start" if side > 0 else "end"
     return Dot(
-        name=device.short,
+        name=device.short_name,
         x=round(x),
         y=round(y),
-        is_heard=_is_heard(device.name, hears),
+        is_reachable=_is_reachable(device.name, links),
         text_x=round(text[0]),
         text_y=round(text[1]),
         anchor=anchor,
@@ -184,22 +184,22 @@ def _arrow(source: Dot, target: Dot, text: str) -> Arrow:
 
 
 def _unit(x: float, y: float) -> tuple[float, float]:
-    """Return the way there, one pixel long."""
+    """Return the unit vector of a direction."""
     length = hypot(x, y)
     return (x / length, y / length) if length else (0.0, -1.0)
 
 
-def _row(device: DeviceLine, devices: Sequence[DeviceLine], hears: Hears) -> Row:
+def _row(device: DeviceLine, devices: Sequence[DeviceLine], links: Hears) -> Row:
     cells = (
-        "" if each is device else hears.get((device.name, each.name), "?")
+        "" if each is device else links.get((device.name, each.name), "?")
         for each in devices
     )
-    return Row(name=device.short, cells=tuple(cells))
+    return Row(name=device.short_name, cells=tuple(cells))
 
 
-def _says(count: int, unheard: Sequence[str]) -> str:
-    if not unheard:
-        return f"{count} devices hear each other."
-    heard = count - len(unheard)
-    others = f"{heard} devices hear each other. " if heard > 1 else ""
-    return f"{others}Nobody hears {few(unheard)}."
+def _describe(count: int, unreachable: Sequence[str]) -> str:
+    if not unreachable:
+        return f"{count} devices can reach each other."
+    reachable = count - len(unreachable)
+    others = f"{reachable} devices can reach each other. " if reachable > 1 else ""
+    return f"{others}No device can reach {few(unreachable)}."

@@ -1,7 +1,9 @@
-"""What needs a person, the worst first: causes, not symptoms.
+"""The "Needs attention" list: problems in the snapshot merged with the hub's alerts.
 
-Who is without service comes first, then what is covered and should be looked at, then
-what is silent or waits. A silent site is one line, not one for each of its devices.
+It lists causes, not symptoms, worst first: outages, then failures that are covered,
+then offline and pending devices. An offline site is one item, not one per device. An
+alert about a device that is already listed joins that item. Sites under maintenance are
+left out.
 """
 
 from collections import Counter
@@ -14,62 +16,62 @@ from msgspec.structs import replace
 from edge.api.alerts import AlertRow
 from edge.legible import counted, few
 from hub.dashboard.parts.times import HubClock
+from hub.dashboard.seen.badges import WORST_FIRST, Sign
 from hub.dashboard.seen.devices import DeviceLine, natural, sentence, times
 from hub.dashboard.seen.picture import Picture
 from hub.dashboard.seen.replicas import Replica
-from hub.dashboard.seen.signs import WORST_FIRST, Sign
 
 AT_ONCE = 2.0
-"""Seconds within which a site fell silent as one."""
-UNHEARD = "Nobody hears it. It goes on with what it has."
+"""Seconds within which a site's devices count as having gone offline together."""
+UNHEARD = "It is unreachable. It keeps its last configuration."
 SEEN = frozenset({"device-gone", "work-unplaced"})
-"""Kinds that a page sees itself, at once and with what it means for the site."""
+"""Alert kinds that the snapshot already shows, sooner and with their impact."""
 OF_DEPLOYMENTS = frozenset({"rollout-stuck", "secret-unsealed"})
-"""Kinds whose subject is no device."""
+"""Alert kinds whose subject is a deployment or secret, not a device."""
 
 
 class Need(Struct, frozen=True, kw_only=True):
-    """One thing for a person to look at."""
+    """One problem that needs an operator's attention."""
 
-    sign: Sign
+    badge: Sign
     title: str
     href: str
     at: float = 0.0
-    """Since when, 0.0 where nobody knows."""
+    """When it started, or 0.0 if that is unknown."""
     text: str
     brief: str = ""
-    """The text for a wall, where it is shorter."""
+    """A shorter text for the wall display."""
     advice: str = ""
-    """What to do, with commands between backticks; not for a wall."""
+    """Advice, with commands in backticks; not shown on the wall display."""
     about: frozenset[str] = frozenset()
-    """The devices that it is about."""
+    """The names of the affected devices."""
     tells: frozenset[tuple[str, str]] = frozenset()
-    """Kind and subject of alerts that would say the same."""
+    """Kind and subject of the alerts that would duplicate this item."""
 
 
-def of(picture: Picture) -> tuple[Need, ...]:
-    """Return everything that needs a person; where somebody works, one is there."""
-    devices = [e for e in picture.devices.values() if e.site not in picture.quiet]
-    found = [
+def of(snapshot: Picture) -> tuple[Need, ...]:
+    """Return the snapshot's problems, except at sites under maintenance."""
+    devices = [e for e in snapshot.devices.values() if e.site not in snapshot.quiet]
+    items = [
         *_dead(devices),
         *_failing(devices),
-        *_nowhere(picture.replicas.values()),
-        *_unwell(devices),
-        *_silent(devices),
-        *_alone(devices),
-        *_undecided(picture),
-        *_waiting(picture.waiting),
+        *_unschedulable(snapshot.replicas.values()),
+        *_degraded(devices),
+        *_offline(devices),
+        *_isolated(devices),
+        *_blocked_rollouts(snapshot),
+        *_awaiting_approval(snapshot.waiting),
     ]
-    return ordered(found)
+    return ordered(items)
 
 
-def ordered(found: Iterable[Need]) -> tuple[Need, ...]:
-    """Return needs, the worst first, then the newest."""
-    return tuple(sorted(found, key=lambda each: (_rank(each), -each.at, each.title)))
+def ordered(items: Iterable[Need]) -> tuple[Need, ...]:
+    """Sort items worst first, then newest first."""
+    return tuple(sorted(items, key=lambda each: (_rank(each), -each.at, each.title)))
 
 
-def _rank(need: Need) -> int:
-    return WORST_FIRST.index(need.sign)
+def _rank(item: Need) -> int:
+    return WORST_FIRST.index(item.badge)
 
 
 def _names(devices: Iterable[DeviceLine]) -> frozenset[str]:
@@ -77,173 +79,175 @@ def _names(devices: Iterable[DeviceLine]) -> frozenset[str]:
 
 
 def by_site(devices: Iterable[DeviceLine]) -> Iterator[tuple[str, list[DeviceLine]]]:
-    """Yield sites with those of the devices that are there."""
-    ordered = sorted(devices, key=lambda each: natural(each.site))
-    for site, found in groupby(ordered, key=lambda each: each.site):
-        yield site, list(found)
+    """Yield each site with its devices, in natural order."""
+    in_order = sorted(devices, key=lambda each: natural(each.site))
+    for site, members in groupby(in_order, key=lambda each: each.site):
+        yield site, list(members)
 
 
 def _dead(devices: Iterable[DeviceLine]) -> Iterator[Need]:
-    dead = (each for each in devices if each.word == "dead")
-    for site, found in by_site(dead):
-        down = [each.name for device in found for each in device.down]
-        moved = sum(len(device.moved) for device in found)
-        is_one = len(found) == 1
-        who = found[0].name if is_one else f"{len(found)} devices of {site}"
+    dead = (each for each in devices if each.state == "dead")
+    for site, group in by_site(dead):
+        down = [each.name for device in group for each in device.down]
+        moved = sum(len(device.moved) for device in group)
+        is_one = len(group) == 1
+        subject = group[0].name if is_one else f"{len(group)} devices of {site}"
         back = "it is back" if is_one else "they are back"
         has_moved = f"{counted(moved, 'replica')} moved"
         named = f"{few(dict.fromkeys(down))} {'is' if len(down) == 1 else 'are'} down"
         also = f", {has_moved} to neighbours" if moved else ""
-        covered = "a neighbour plays its part" if moved else "it had nothing to run"
+        covered = "a neighbour took over" if moved else "it had nothing to run"
         yield Need(
-            sign="down" if down else "look",
-            title=f"{who} {'is' if is_one else 'are'} dead",
-            href=f"/nodes/{found[0].name}" if is_one else f"/sites/{site}",
-            at=max(each.since for each in found),
-            text=f"{named} until {back}{also}. Look at its power and network."
+            badge="down" if down else "warning",
+            title=f"{subject} {'is' if is_one else 'are'} dead",
+            href=f"/nodes/{group[0].name}" if is_one else f"/sites/{site}",
+            at=max(each.since for each in group),
+            text=f"{named} until {back}{also}. Check its power and network."
             if down
-            else f"Nobody is without service: {covered}.",
+            else f"No service is down: {covered}.",
             brief=f"{named}{f', {has_moved}' if moved else ''}."
             if down
             else f"{covered[:1].upper()}{covered[1:]}.",
-            about=_names(found),
+            about=_names(group),
         )
 
 
 def _failing(devices: Iterable[DeviceLine]) -> Iterator[Need]:
-    """Yield workloads that fail on devices that are heard."""
-    found: dict[str, list[tuple[DeviceLine, Replica]]] = {}
+    """Yield workloads that are failing on devices that are not dead."""
+    by_workload: dict[str, list[tuple[DeviceLine, Replica]]] = {}
     for device in devices:
-        is_failing = device.sign == "down" and device.word != "dead"
+        is_failing = device.badge == "down" and device.state != "dead"
         for each in device.down if is_failing else ():
-            found.setdefault(each.workload, []).append((device, each))
-    for workload, where in sorted(found.items()):
-        device, first = max(where, key=lambda each: each[1].row.restarts)
-        is_one, row = len(where) == 1, first.row
-        is_one_site = len({each.site for each, _ in where}) == 1
-        place = f"in {device.site}" if is_one_site else f"on {len(where)} devices"
-        ended = f"ended {times(row.restarts)}" if row.restarts else "does not run"
+            by_workload.setdefault(each.workload, []).append((device, each))
+    for workload, failures in sorted(by_workload.items()):
+        device, first = max(failures, key=lambda each: each[1].row.restarts)
+        is_one, row = len(failures) == 1, first.row
+        is_one_site = len({each.site for each, _ in failures}) == 1
+        place = f"in {device.site}" if is_one_site else f"on {len(failures)} devices"
+        ended = f"exited {times(row.restarts)}" if row.restarts else "is not running"
         ended = "failed" if row.job else ended
         why = f": {row.reason}" if row.reason else ""
-        named = device.short if is_one_site else device.name
+        named = device.short_name if is_one_site else device.name
         yield Need(
-            sign="down",
-            title=f"{workload} fails {place}",
+            badge="down",
+            title=f"{workload} is failing {place}",
             href=f"/nodes/{device.name}"
             if is_one
             else f"/deployments/{row.deployment}",
-            at=max(each.row.since for _, each in where),
+            at=max(each.row.since for _, each in failures),
             text=f"On {named} it {ended}{why}.",
             brief=f"It {ended} on {named}.",
-            about=_names(each for each, _ in where),
+            about=_names(each for each, _ in failures),
             tells=frozenset(
-                ("flapping", f"{each.row.slot} on {each.row.node}") for _, each in where
+                ("flapping", f"{each.row.slot} on {each.row.node}")
+                for _, each in failures
             ),
         )
 
 
-def _nowhere(replicas: Iterable[Replica]) -> Iterator[Need]:
-    """Yield workloads with replicas that found no place."""
-    found: dict[str, list[Replica]] = {}
-    for each in replicas:
-        if not each.row.node:
-            found.setdefault(each.workload, []).append(each)
-    for workload, homeless in sorted(found.items()):
-        where = f"for {counted(len(homeless), 'replica')}"
+def _unschedulable(replicas: Iterable[Replica]) -> Iterator[Need]:
+    """Yield workloads that have unschedulable replicas."""
+    by_workload: dict[str, list[Replica]] = {}
+    for replica in replicas:
+        if not replica.row.node:
+            by_workload.setdefault(replica.workload, []).append(replica)
+    for workload, unplaced in sorted(by_workload.items()):
+        count = counted(len(unplaced), "replica")
         yield Need(
-            sign="down",
-            title=f"{workload} has no place {where}",
-            href=f"/deployments/{homeless[0].row.deployment}",
-            text=homeless[0].row.reason or "No device may run it.",
-            brief="No device may run it.",
+            badge="down",
+            title=f"{workload}: {count} cannot be scheduled",
+            href=f"/deployments/{unplaced[0].row.deployment}",
+            text=unplaced[0].row.reason or "No device can run it.",
+            brief="No device can run it.",
         )
 
 
-def _unwell(devices: Iterable[DeviceLine]) -> Iterator[Need]:
-    """Yield devices that are heard, and are not as they should be."""
-    for each in devices:
-        if each.sign == "look" and each.word != "dead":
-            is_idle = each.word == "not ready"
+def _degraded(devices: Iterable[DeviceLine]) -> Iterator[Need]:
+    """Yield devices that are not ready or have raised an alarm."""
+    for device in devices:
+        if device.badge == "warning" and device.state != "dead":
+            is_idle = device.state == "not ready"
+            problem = "is not ready" if is_idle else "raised an alarm"
             yield Need(
-                sign="look",
-                title=f"{each.name} {'can run nothing' if is_idle else 'is in doubt'}",
-                href=f"/nodes/{each.name}",
-                at=each.since,
-                text=each.reason,
-                about=_names([each]),
+                badge="warning",
+                title=f"{device.name} {problem}",
+                href=f"/nodes/{device.name}",
+                at=device.since,
+                text=device.reason,
+                about=_names([device]),
             )
 
 
-def _silent(devices: Iterable[DeviceLine]) -> Iterator[Need]:
+def _offline(devices: Iterable[DeviceLine]) -> Iterator[Need]:
     sizes = Counter(each.site for each in devices)
-    silent = (each for each in devices if each.word == "offline")
-    for site, found in by_site(silent):
-        times = [each.since for each in found]
-        at_once = " in one second" if max(times) - min(times) < AT_ONCE else ""
-        if len(found) == 1:
-            title, href = f"{found[0].name} is silent", f"/nodes/{found[0].name}"
+    offline = (each for each in devices if each.state == "offline")
+    for site, group in by_site(offline):
+        times = [each.since for each in group]
+        at_once = " at once" if max(times) - min(times) < AT_ONCE else ""
+        if len(group) == 1:
+            title, href = f"{group[0].name} is offline", f"/nodes/{group[0].name}"
             text = brief = UNHEARD
-        elif len(found) == sizes[site]:
-            title, href = f"{site} is silent", f"/sites/{site}"
+        elif len(group) == sizes[site]:
+            title, href = f"{site} is offline", f"/sites/{site}"
             text = (
-                f"All {len(found)} devices went quiet{at_once}: its uplink, most "
-                "likely. They go on by themselves."
+                f"All {len(group)} devices went offline{at_once}: most likely the "
+                "site's uplink is down. They keep running on their own."
             )
-            brief = "Most likely its uplink. It goes on."
+            brief = "Most likely its uplink is down."
         else:
-            title = f"{len(found)} devices of {site} are silent"
+            title = f"{len(group)} devices of {site} are offline"
             href = f"/sites/{site}"
-            text = brief = "Nobody hears them. They go on with what they have."
+            text = brief = "They are unreachable. They keep their last configuration."
         yield Need(
-            sign="silent",
+            badge="offline",
             title=title,
             href=href,
             at=max(times),
             text=text,
             brief=brief,
-            about=_names(found),
+            about=_names(group),
         )
 
 
-def _alone(devices: Iterable[DeviceLine]) -> Iterator[Need]:
-    alone = (each for each in devices if each.sign == "alone")
-    for site, found in by_site(alone):
-        is_one = len(found) == 1
-        is_parted = all(each.word == "partitioned" for each in found)
-        who = found[0].name if is_one else f"{len(found)} devices of {site}"
-        lost = "lost the others" if is_parted else "lost the hub"
-        said = sentence(found[0].reason)
-        look = "Look at its network." if is_parted else "Look at its uplink."
+def _isolated(devices: Iterable[DeviceLine]) -> Iterator[Need]:
+    isolated = (each for each in devices if each.badge == "isolated")
+    for site, group in by_site(isolated):
+        is_one = len(group) == 1
+        is_parted = all(each.state == "partitioned" for each in group)
+        subject = group[0].name if is_one else f"{len(group)} devices of {site}"
+        problem = "cannot reach neighbours" if is_parted else "cannot reach the hub"
+        reason = sentence(group[0].reason)
+        advice = "Check its network." if is_parted else "Check its uplink."
         yield Need(
-            sign="alone",
-            title=f"{who} {lost}",
-            href=f"/nodes/{found[0].name}" if is_one else f"/sites/{site}",
-            at=max(each.since for each in found),
-            text=f"{said} {look}".strip(),
-            brief=said or "It plays on.",
-            about=_names(found),
+            badge="isolated",
+            title=f"{subject} {problem}",
+            href=f"/nodes/{group[0].name}" if is_one else f"/sites/{site}",
+            at=max(each.since for each in group),
+            text=f"{reason} {advice}".strip(),
+            brief=reason or "It keeps running.",
+            about=_names(group),
         )
 
 
-def _undecided(picture: Picture) -> Iterator[Need]:
-    """Yield rollouts that go on only with an operator's word."""
-    courses = picture.rollouts.courses
-    for line in picture.deployments:
-        course = courses.get(line.name)
-        memory = course.stage.memory if course else None
-        if course is None or memory is None:
+def _blocked_rollouts(snapshot: Picture) -> Iterator[Need]:
+    """Yield rollouts that continue only after an operator's command."""
+    rollouts = snapshot.rollouts.courses
+    for line in snapshot.deployments:
+        rollout = rollouts.get(line.name)
+        memory = rollout.stage.memory if rollout else None
+        if rollout is None or memory is None:
             continue
-        what, href = f"{line.name} {course.fleet.version}", f"/deployments/{line.name}"
-        sign: Sign = "look"
+        what, href = f"{line.name} {rollout.fleet.version}", f"/deployments/{line.name}"
+        badge: Sign = "warning"
         if memory.phase == "promotable":
-            sign, text = "new", "It waits for your promote, or your abort."
-            title = f"{what} is up beside {course.fleet.fallback}"
+            badge, text = "new", "Promote or abort it."
+            title = f"{what} is running next to revision {rollout.fleet.fallback}"
         elif memory.phase == "paused" and memory.paused:
-            title, text = f"{what} paused by itself", memory.paused
+            title, text = f"{what} was paused automatically", memory.paused
         else:
             continue
         yield Need(
-            sign=sign,
+            badge=badge,
             title=title,
             href=href,
             at=memory.since,
@@ -252,99 +256,104 @@ def _undecided(picture: Picture) -> Iterator[Need]:
         )
 
 
-def _waiting(devices: tuple[DeviceLine, ...]) -> Iterator[Need]:
+def _awaiting_approval(devices: tuple[DeviceLine, ...]) -> Iterator[Need]:
     if devices:
         sites = few(site for site, _ in by_site(devices))
         fingerprints = "their fingerprints" if len(devices) > 1 else "its fingerprint"
-        wait = "device waits" if len(devices) == 1 else "devices wait"
         yield Need(
-            sign="new",
-            title=f"{len(devices)} {wait} to be let in",
+            badge="new",
+            title=f"{counted(len(devices), 'device')} awaiting approval",
             href="/enrol",
             at=max(each.since for each in devices),
             text=f"At {sites}. Compare {fingerprints}.",
         )
 
 
-def joined(found: Iterable[Need], picture: Picture) -> tuple[Need, ...]:
-    """Return what the pages found and what alerts say, the worst first."""
-    all_ = list(found)
-    for alert in _alerts(picture):
-        if alert.sites and picture.quiet.keys() >= set(alert.sites):
+def joined(problems: Iterable[Need], snapshot: Picture) -> tuple[Need, ...]:
+    """Merge the hub's alerts into the items without duplicates, worst first."""
+    items = list(problems)
+    for alert in _alerts(snapshot):
+        if alert.sites and snapshot.quiet.keys() >= set(alert.sites):
             continue
-        about, said = _devices(alert), {(alert.kind, each) for each in alert.subjects}
-        place = next((i for i, e in enumerate(all_) if about and about <= e.about), -1)
-        if any(said <= each.tells for each in all_):
+        devices, keys = _devices(alert), {(alert.kind, each) for each in alert.subjects}
+        index = next(
+            (i for i, e in enumerate(items) if devices and devices <= e.about), -1
+        )
+        if any(keys <= each.tells for each in items):
             continue
-        if place < 0:
-            all_.append(_need(alert, picture))
+        if index < 0:
+            items.append(_alert_item(alert, snapshot))
         else:
-            need = all_[place]
-            text = f"{need.text} {_begun(alert, alert.text)}.".strip()
-            all_[place] = replace(need, text=text)
-    return ordered(all_)
+            item = items[index]
+            text = f"{item.text} {_capitalise(alert, alert.text)}.".strip()
+            items[index] = replace(item, text=text)
+    return ordered(items)
 
 
-def at(picture: Picture, site: str, devices: Collection[str]) -> Sequence[Need]:
-    """Return what there is to know of some devices of a site beside how they are."""
-    said = [_need(e, picture) for e in _alerts(picture) if _devices(e) & set(devices)]
-    return (*_works(picture, site), *ordered(said))
+def at(snapshot: Picture, site: str, devices: Collection[str]) -> Sequence[Need]:
+    """Return a site's maintenance notice and the alerts for these devices."""
+    items = [
+        _alert_item(e, snapshot)
+        for e in _alerts(snapshot)
+        if _devices(e) & set(devices)
+    ]
+    return (*_maintenance(snapshot, site), *ordered(items))
 
 
-def _works(picture: Picture, site: str) -> Iterator[Need]:
-    """Yield that somebody works at a site."""
-    if until := picture.quiet.get(site):
-        clock = HubClock(now=picture.folded_at, zone=picture.backdrop.zone)
+def _maintenance(snapshot: Picture, site: str) -> Iterator[Need]:
+    """Yield a notice if the site is under maintenance."""
+    if until := snapshot.quiet.get(site):
+        clock = HubClock(now=snapshot.folded_at, zone=snapshot.backdrop.zone)
         yield Need(
-            sign="rest",
-            title=f"Somebody works at {site} until {clock.exact(until)[:-3]}",
+            badge="inactive",
+            title=f"{site} is under maintenance until {clock.exact_time(until)[:-3]}",
             href="",
-            text="No alert calls anybody else. Once it is done:",
+            text="Its alerts are silenced. To end it early:",
             advice=f"`edgectl maintenance {site} --end`",
         )
 
 
-def _alerts(picture: Picture) -> Iterator[AlertRow]:
-    return (each for each in picture.backdrop.alerts if each.kind not in SEEN)
+def _alerts(snapshot: Picture) -> Iterator[AlertRow]:
+    return (each for each in snapshot.backdrop.alerts if each.kind not in SEEN)
 
 
 def _devices(alert: AlertRow) -> set[str]:
-    """Return the devices that an alert is about; some are about a slot on one."""
+    """Return the devices that an alert affects; a subject may be "slot on device"."""
     if alert.kind in OF_DEPLOYMENTS:
         return set()
     return {each.rpartition(" on ")[2] for each in alert.subjects}
 
 
-def _need(alert: AlertRow, picture: Picture) -> Need:
+def _alert_item(alert: AlertRow, snapshot: Picture) -> Need:
     title, _, more = alert.text.partition(": ")
     return Need(
-        sign="look",
-        title=_begun(alert, title),
-        href=_href(alert, picture),
+        badge="warning",
+        title=_capitalise(alert, title),
+        href=_href(alert, snapshot),
         at=alert.began_at,
         text=sentence(more),
-        advice=_marked(alert.advice),
+        advice=_format_advice(alert.advice),
     )
 
 
-def _begun(alert: AlertRow, text: str) -> str:
-    """Return a text as a sentence begins; a name stays as it is."""
+def _capitalise(alert: AlertRow, text: str) -> str:
+    """Capitalise a text, unless it starts with the name of a subject."""
     is_name = text.startswith(alert.subjects)
     return text if is_name else sentence(text).removesuffix(".")
 
 
-def _href(alert: AlertRow, picture: Picture) -> str:
-    """Return the page of the one thing that an alert is about, "" where none is."""
+def _href(alert: AlertRow, snapshot: Picture) -> str:
+    """Return the link to an alert's single subject, or "" if there is none."""
     if alert.count == 1 and alert.kind in OF_DEPLOYMENTS:
         return f"/deployments/{alert.subjects[0].partition('/')[0]}"
-    known = _devices(alert) & picture.devices.keys()
+    known = _devices(alert) & snapshot.devices.keys()
     if len(known) == 1:
         return f"/nodes/{known.pop()}"
     return f"/sites/{alert.sites[0]}" if known and len(alert.sites) == 1 else ""
 
 
-def _marked(advice: str) -> str:
-    """Return what to do, with a command between backticks, as some have it already."""
+def _format_advice(advice: str) -> str:
+    """Put an advice's leading `edgectl` command in backticks."""
     if not advice.startswith("edgectl "):
         return sentence(advice)
     command, comma, where = advice.partition(", ")
@@ -352,7 +361,7 @@ def _marked(advice: str) -> str:
 
 
 class Step(Struct, frozen=True, kw_only=True):
-    """Something to do, with what it will mean and the command for it."""
+    """An action with its effect and a command to copy; the page itself has no key."""
 
     name: str
     hint: str

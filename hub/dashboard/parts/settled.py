@@ -1,7 +1,4 @@
-"""What settled without anybody: how often a person would have been called for nothing.
-
-The number is for how long somebody had no answer.
-"""
+"""Today's incidents that resolved without an operator, each with its downtime."""
 
 from collections.abc import Iterable, Iterator, Sequence
 
@@ -14,11 +11,11 @@ from hub.dashboard.seen.losses import Loss
 
 SHOWN_MAX = 5
 SPLIT_UNTIL = 100.0
-"""Seconds up to which tenths count."""
+"""Durations below this many seconds are shown with tenths."""
 
 
 class Settled(Struct, frozen=True, kw_only=True):
-    """Something that needed nobody."""
+    """An incident that resolved without an operator."""
 
     at: float
     text: str
@@ -28,37 +25,37 @@ class Settled(Struct, frozen=True, kw_only=True):
 def of(
     losses: Iterable[Loss], events: Sequence[Event], clock: HubClock
 ) -> tuple[Settled, ...]:
-    """Return what settled by itself today, the newest first."""
-    found = [*_losses(losses), *_outages(events)]
-    today = [each for each in found if clock.is_today(each.at)]
+    """Return today's automatic recoveries, newest first."""
+    incidents = [*_losses(losses), *_outages(events)]
+    today = [each for each in incidents if clock.is_today(each.at)]
     return tuple(sorted(today, key=lambda each: -each.at)[:SHOWN_MAX])
 
 
 def spelled(seconds: float) -> str:
-    """Return seconds that somebody waited."""
+    """Format a downtime, with tenths of a second if it is short."""
     return f"{seconds:.1f} s" if seconds < SPLIT_UNTIL else lasted(seconds)
 
 
 def _losses(losses: Iterable[Loss]) -> Iterator[Settled]:
-    for each in losses:
-        moved = [move for move in each.moves.values() if move.served_after]
+    for loss in losses:
+        moved = [move for move in loss.moves.values() if move.served_after]
         if moved:
             where = "to a neighbour" if len(moved) == 1 else "to neighbours"
-            text = f"{each.site}: {counted(len(moved), 'replica')} moved {where}"
-            yield Settled(at=each.at, text=text, seconds=spelled(each.unanswered_for))
-        elif each.back_at:
-            text = f"{each.peer} was away and came back"
-            away = lasted(max(0.0, each.back_at - each.at))
-            yield Settled(at=each.at, text=text, seconds=away)
+            text = f"{loss.site}: {counted(len(moved), 'replica')} moved {where}"
+            yield Settled(at=loss.at, text=text, seconds=spelled(loss.unanswered_for))
+        elif loss.back_at:
+            text = f"{loss.peer} went down and came back"
+            away = lasted(max(0.0, loss.back_at - loss.at))
+            yield Settled(at=loss.at, text=text, seconds=away)
 
 
 def _outages(events: Iterable[Event]) -> Iterator[Settled]:
-    """Yield the times without a broker: devices go on by themselves."""
+    """Yield the broker's outages, during which devices keep running."""
     lost_at = 0.0
-    for each in events:
-        if each.kind == "disconnected" and each.subject == "broker":
-            lost_at = lost_at or each.at
-        elif each.kind == "connected" and lost_at:
-            text = f"Broker away for {lasted(each.at - lost_at)}: nothing stopped"
+    for event in events:
+        if event.kind == "disconnected" and event.subject == "broker":
+            lost_at = lost_at or event.at
+        elif event.kind == "connected" and lost_at:
+            text = f"Broker down for {lasted(event.at - lost_at)}: nothing stopped"
             yield Settled(at=lost_at, text=text, seconds="0 s")
             lost_at = 0.0

@@ -1,4 +1,4 @@
-"""Times as people read them: by the hub's clock, and no longer than needed."""
+"""Formats times and durations for the dashboard, in the hub's time zone."""
 
 from datetime import UTC, datetime, tzinfo
 
@@ -6,59 +6,58 @@ from msgspec import Struct
 
 MINUTE, HOUR, DAY = 60.0, 3600.0, 86_400.0
 SOON = 120.0
-"""Seconds up to which seconds are told."""
+"""Durations below this are shown in seconds."""
 
 
 class HubClock(Struct, frozen=True, kw_only=True):
-    """The moment a page is made for; instants are seconds since the epoch."""
+    """Formats Unix times relative to ``now``, the time at which a page renders."""
 
     now: float
     zone: tzinfo = UTC
 
     def iso(self, at: float) -> str:
-        """Return an instant for machines, in the hub's own time."""
+        """Return a time in ISO 8601 format, in the hub's time zone."""
         return f"{self._local(at):%Y-%m-%dT%H:%M:%S}"
 
-    def short(self, at: float) -> str:
-        """Return ``14:02``, or the day if it was another one; "" for never."""
+    def short_time(self, at: float) -> str:
+        """Return ``14:02``, or the date if it is not today; "" for 0."""
         if not at:
             return ""
-        there, here = self._local(at), self._local(self.now)
-        return f"{there:%H:%M}" if there.date() == here.date() else self.day(at)
+        local, today = self._local(at), self._local(self.now)
+        return f"{local:%H:%M}" if local.date() == today.date() else self.short_date(at)
 
-    def exact(self, at: float) -> str:
-        """Return ``14:02:07``, with the day if it was another one; "" for never."""
+    def exact_time(self, at: float) -> str:
+        """Return ``14:02:07``, with the date if it is not today; "" for 0."""
         if not at:
             return ""
-        there, here = self._local(at), self._local(self.now)
-        day = "" if there.date() == here.date() else f"{self.day(at)}, "
-        return f"{day}{there:%H:%M:%S}"
+        local, today = self._local(at), self._local(self.now)
+        day = "" if local.date() == today.date() else f"{self.short_date(at)}, "
+        return f"{day}{local:%H:%M:%S}"
 
-    def minute(self, at: float) -> str:
-        """Return ``14:02``, with the day if it is another one; "" for never."""
-        return self.exact(at).rpartition(":")[0]
+    def minute_time(self, at: float) -> str:
+        """Return ``14:02``, with the date if it is not today; "" for 0."""
+        return self.exact_time(at).rpartition(":")[0]
 
-    def took(self, seconds: float) -> str:
-        """Return how long something lasted, for templates."""
+    def duration(self, seconds: float) -> str:
+        """Format a duration; for use in templates."""
         return lasted(seconds) if seconds >= 1 else "under 1 s"
 
-    def day(self, at: float) -> str:
-        """Return ``2 Dec``, with the year if it is another one."""
-        there, here = self._local(at), self._local(self.now)
-        year = "" if there.year == here.year else f" {there.year}"
-        return f"{there.day} {there:%b}{year}"
+    def short_date(self, at: float) -> str:
+        """Return ``2 Dec``, with the year if it is not the current one."""
+        local, today = self._local(at), self._local(self.now)
+        year = "" if local.year == today.year else f" {local.year}"
+        return f"{local.day} {local:%b}{year}"
 
-    def date(self, at: float) -> str:
+    def long_date(self, at: float) -> str:
         """Return ``Thursday, 17 December``."""
-        there = self._local(at)
-        return f"{there:%A}, {there.day} {there:%B}"
+        local = self._local(at)
+        return f"{local:%A}, {local.day} {local:%B}"
 
-    def ago(self, at: float) -> str:
-        """Return how long ago something was; what is yet to come is now."""
+    def age(self, at: float) -> str:
+        """Format the age of a time; a time in the future counts as now."""
         return lasted(max(0.0, self.now - at))
 
     def is_today(self, at: float) -> bool:
-        """Return whether something was on this day."""
         return self._local(at).date() == self._local(self.now).date()
 
     def _local(self, at: float) -> datetime:
@@ -66,7 +65,7 @@ class HubClock(Struct, frozen=True, kw_only=True):
 
 
 def lasted(seconds: float) -> str:
-    """Return a stretch of time in the unit that people would use."""
+    """Format a duration in seconds, minutes, hours or days."""
     if seconds < SOON:
         return f"{seconds:.0f} s"
     if seconds < 2 * HOUR:

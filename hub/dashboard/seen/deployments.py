@@ -1,4 +1,4 @@
-"""The deployments of the fleet in a line each: where they run, what is missing."""
+"""One summary per deployment: placement, health and rollout state."""
 
 from collections.abc import Iterable, Mapping
 
@@ -7,19 +7,19 @@ from msgspec import Struct
 from edge.documents import Deployment
 from edge.legible import counted, few
 from edge.model import Workload
+from hub.dashboard.seen.badges import Sign, tally
 from hub.dashboard.seen.replicas import Replica
-from hub.dashboard.seen.signs import Sign, tally
 from hub.rollouts.shapes import Phase
 from hub.rollouts.under_way import Course
 
 PHASES: dict[Phase, tuple[Sign, str]] = {
     "rolling": ("busy", "wave {wave} of {waves}"),
-    "waiting": ("rest", "waits for its window"),
-    "paused": ("rest", "paused"),
-    "promotable": ("new", "you decide"),
-    "going-back": ("busy", "{version} goes back"),
-    "failed": ("look", "{version} taken back"),
-    "aborted": ("look", "{version} aborted"),
+    "waiting": ("inactive", "waiting for its window"),
+    "paused": ("inactive", "paused"),
+    "promotable": ("new", "awaiting promotion"),
+    "going-back": ("busy", "{version} rolling back"),
+    "failed": ("warning", "{version} rolled back"),
+    "aborted": ("warning", "{version} aborted"),
     "done": ("ok", "done"),
 }
 WHEN_LOST = {
@@ -30,79 +30,81 @@ WHEN_LOST = {
 
 
 class DeploymentLine(Struct, frozen=True, kw_only=True):
-    """A deployment in a line."""
+    """A deployment's row in the dashboard's table."""
 
     name: str
     version: int
-    """The one that everything ends at, as things are."""
+    """The revision that all replicas are currently heading for."""
     where: str
     healthy: int
     total: int
     missing: Mapping[Sign, int]
-    """How many replicas do not serve as they should, by sign."""
-    when_lost: str
-    sign: Sign
-    """Of its rollout, with `word`."""
-    word: str
+    """Number of unhealthy replicas, by badge."""
+    failover: str
+    badge: Sign
+    """The badge of its rollout; ``state`` is the label."""
+    state: str
     issued_at: float
 
 
 def fold(
     deployments: Mapping[str, Deployment],
     replicas: Iterable[Replica],
-    courses: Mapping[str, Course],
+    rollouts: Mapping[str, Course],
 ) -> tuple[DeploymentLine, ...]:
-    """Return every deployment, by name."""
+    """Return a summary of every deployment, sorted by name."""
     owned: dict[str, list[Replica]] = {name: [] for name in deployments}
-    for each in replicas:
-        if each.row.deployment in owned:
-            owned[each.row.deployment].append(each)
+    for replica in replicas:
+        if replica.row.deployment in owned:
+            owned[replica.row.deployment].append(replica)
     return tuple(
-        _line(document, owned[name], current(document, courses))
+        _summarise(document, owned[name], current(document, rollouts))
         for name, document in sorted(deployments.items())
     )
 
 
-def current(newest: Deployment, courses: Mapping[str, Course]) -> Course | None:
-    """Return the rollout of the newest version, None where it has none."""
-    course = courses.get(newest.name)
-    is_its = course is not None and course.fleet.version == newest.version
-    return course if is_its else None
+def current(newest: Deployment, rollouts: Mapping[str, Course]) -> Course | None:
+    """Return the rollout of the newest revision, or None if it has none."""
+    rollout = rollouts.get(newest.name)
+    is_current = rollout is not None and rollout.fleet.version == newest.version
+    return rollout if is_current else None
 
 
-def _line(
-    newest: Deployment, replicas: list[Replica], course: Course | None
+def _summarise(
+    newest: Deployment, replicas: list[Replica], rollout: Course | None
 ) -> DeploymentLine:
-    signs = tally(each.sign for each in replicas)
-    sign, word = _rollout(newest, replicas, course)
+    badges = tally(each.badge for each in replicas)
+    badge, state = _rollout_state(newest, replicas, rollout)
     return DeploymentLine(
         name=newest.name,
-        version=course.aim if course else newest.version,
+        version=rollout.aim if rollout else newest.version,
         where=few(dict.fromkeys(map(_where, newest.workloads)), joint="; "),
-        healthy=signs.pop("ok", 0),
+        healthy=badges.pop("ok", 0),
         total=len(replicas),
-        missing=signs,
-        when_lost=few(dict.fromkeys(WHEN_LOST[e.failover] for e in newest.workloads)),
-        sign=sign,
-        word=word,
+        missing=badges,
+        failover=few(dict.fromkeys(WHEN_LOST[e.failover] for e in newest.workloads)),
+        badge=badge,
+        state=state,
         issued_at=newest.issued_at,
     )
 
 
-def _rollout(
-    newest: Deployment, replicas: list[Replica], course: Course | None
+def _rollout_state(
+    newest: Deployment, replicas: list[Replica], rollout: Course | None
 ) -> tuple[Sign, str]:
-    """Return how far the newest version is, as a sign and its word."""
-    if course is None:
+    """Return the badge and label for the newest revision's progress."""
+    if rollout is None:
         is_behind = any(
-            each.row.revision < newest.version and each.sign in {"ok", "busy"}
+            each.row.revision < newest.version and each.badge in {"ok", "busy"}
             for each in replicas
         )
-        return ("busy", "changing") if is_behind else ("ok", "done")
-    memory = course.stage.memory
-    sign, word = PHASES[memory.phase]
-    waves = len(course.terms.rollout.waves)
-    return sign, word.format(wave=memory.wave + 1, waves=waves, version=newest.version)
+        return ("busy", "updating") if is_behind else ("ok", "done")
+    memory = rollout.stage.memory
+    badge, state = PHASES[memory.phase]
+    waves = len(rollout.terms.rollout.waves)
+    return badge, state.format(
+        wave=memory.wave + 1, waves=waves, version=newest.version
+    )
 
 
 def _where(workload: Workload) -> str:

@@ -1,6 +1,6 @@
-"""The jobs of the fleet: how each stands on its devices, its next run and its last.
+"""One summary per job: its state on each device, its next run and its last run.
 
-A job that rests is healthy, which says little: its sign here is that of its run.
+An idle job is always healthy, which says little, so its badge shows its run's state.
 """
 
 from collections import Counter
@@ -13,13 +13,13 @@ from edge.documents import Deployment
 from edge.model import Run
 from edge.runs import needs
 from edge.runs.needs import Need
+from hub.dashboard.seen.badges import WORST_FIRST, Sign
 from hub.dashboard.seen.replicas import Replica
-from hub.dashboard.seen.signs import WORST_FIRST, Sign
 
 OF_STATES: Mapping[str, tuple[Sign, str]] = {
     "starting": ("busy", "running"),
     "running": ("busy", "running"),
-    "backing-off": ("look", "trying again"),
+    "backing-off": ("warning", "retrying"),
     "failed": ("down", "failed"),
     "done": ("ok", "done"),
 }
@@ -31,36 +31,36 @@ UNTOLD = JobRow()
 
 
 class JobPlace(Struct, frozen=True, kw_only=True, gc=False):
-    """A job on one device."""
+    """A job's state on one device."""
 
     node: str
-    sign: Sign
-    word: str
-    told: JobRow
+    badge: Sign
+    state: str
+    job: JobRow
     next_at: float
-    """0.0 where no time is known: what a silent device said may be long past."""
+    """Next run time, or 0.0 if unknown: an offline device's value may be stale."""
 
 
 class JobLine(Struct, frozen=True, kw_only=True):
-    """A job on all its devices."""
+    """A job's state across all its devices."""
 
     deployment: str
     name: str
     cause: str
     first: str
-    """The job that begins its run: itself, unless it is a step."""
+    """The first job of its workflow, or the job itself if it depends on none."""
     places: Sequence[JobPlace]
-    signs: Sequence[tuple[Sign, str]]
-    """The worst first."""
+    badges: Sequence[tuple[Sign, str]]
+    """Badge and label for each state that occurs, worst first."""
     next_at: float
     last: JobRow
-    """Of the device on which a run ended last."""
+    """The status from the device on which a run ended most recently."""
 
 
 def fold(
     deployments: Mapping[str, Deployment], replicas: Iterable[Replica]
 ) -> tuple[JobLine, ...]:
-    """Return every job by deployment, each step behind what it waits for."""
+    """Return every job by deployment, each step after its dependencies."""
     places: dict[str, list[JobPlace]] = {
         f"{name}/{each.name}": []
         for name, document in deployments.items()
@@ -69,65 +69,69 @@ def fold(
     }
     for each in replicas if places else ():
         if each.workload in places:
-            places[each.workload].append(_place(each))
+            places[each.workload].append(_on_device(each))
     return tuple(
-        line for _, each in sorted(deployments.items()) for line in _lines(each, places)
+        line
+        for _, each in sorted(deployments.items())
+        for line in _summaries(each, places)
     )
 
 
 def workflows(lines: Iterable[JobLine]) -> list[list[JobLine]]:
-    """Return those jobs of one deployment that share a run, as its steps."""
-    found: dict[str, list[JobLine]] = {}
-    for each in lines:
-        found.setdefault(each.first, []).append(each)
-    return [steps for steps in found.values() if len(steps) > 1]
+    """Group the jobs of one deployment into workflows of two or more steps."""
+    by_first: dict[str, list[JobLine]] = {}
+    for job in lines:
+        by_first.setdefault(job.first, []).append(job)
+    return [steps for steps in by_first.values() if len(steps) > 1]
 
 
-def _lines(
+def _summaries(
     document: Deployment, places: Mapping[str, list[JobPlace]]
 ) -> Iterator[JobLine]:
-    known = {each.name: each for each in document.workloads}
+    workloads = {each.name: each for each in document.workloads}
     runs = {each.name: each.run for each in document.workloads if each.run}
-    first = {name: needs.first(name, known) for name in runs}
-    for name in sorted(runs, key=lambda e: (first[e], needs.rank(known, e), e)):
-        here = places[f"{document.name}/{name}"]
-        worst = sorted(here, key=lambda each: WORST_FIRST.index(each.sign))
-        counts = Counter((each.sign, each.word) for each in worst)
+    first = {name: needs.first(name, workloads) for name in runs}
+    for name in sorted(runs, key=lambda e: (first[e], needs.rank(workloads, e), e)):
+        devices = places[f"{document.name}/{name}"]
+        worst = sorted(devices, key=lambda each: WORST_FIRST.index(each.badge))
+        counts = Counter((each.badge, each.state) for each in worst)
         yield JobLine(
             deployment=document.name,
             name=name,
-            cause=_cause(runs[name], needs.jobs(known[name], runs)),
+            cause=_trigger(runs[name], needs.jobs(workloads[name], runs)),
             first=first[name],
-            places=here,
-            signs=[
-                (sign, f"{count} {word}" if len(here) > 1 else word)
-                for (sign, word), count in counts.items()
+            places=devices,
+            badges=[
+                (badge, f"{count} {state}" if len(devices) > 1 else state)
+                for (badge, state), count in counts.items()
             ]
             or [("wait", "on no device")],
-            next_at=min((e.next_at for e in here if e.next_at), default=0.0),
-            last=max((e.told for e in here), key=lambda e: e.ended_at, default=UNTOLD),
+            next_at=min((e.next_at for e in devices if e.next_at), default=0.0),
+            last=max(
+                (e.job for e in devices), key=lambda e: e.ended_at, default=UNTOLD
+            ),
         )
 
 
-def _place(replica: Replica) -> JobPlace:
-    row, told = replica.row, replica.row.job or UNTOLD
-    sign, word = _said(replica, told)
-    next_at = 0.0 if row.state == "unknown" else told.next_at
-    return JobPlace(node=row.node, sign=sign, word=word, told=told, next_at=next_at)
+def _on_device(replica: Replica) -> JobPlace:
+    row, job = replica.row, replica.row.job or UNTOLD
+    badge, state = _run_state(replica, job)
+    next_at = 0.0 if row.state == "unknown" else job.next_at
+    return JobPlace(node=row.node, badge=badge, state=state, job=job, next_at=next_at)
 
 
-def _said(replica: Replica, told: JobRow) -> tuple[Sign, str]:
+def _run_state(replica: Replica, job: JobRow) -> tuple[Sign, str]:
     state = replica.row.state
     if state == "waiting" and replica.row.node:
         return OF_TURNS["waiting"]
     if state != "ready":
-        return OF_STATES.get(state, (replica.sign, replica.word))
-    if told.turn in OF_TURNS:
-        return OF_TURNS[told.turn]
-    return ("ok", "done") if told.outcome == "done" else ("wait", "ready")
+        return OF_STATES.get(state, (replica.badge, replica.state))
+    if job.turn in OF_TURNS:
+        return OF_TURNS[job.turn]
+    return ("ok", "done") if job.outcome == "done" else ("wait", "ready")
 
 
-def _cause(run: Run, before: Sequence[Need]) -> str:
+def _trigger(run: Run, before: Sequence[Need]) -> str:
     if before:
         return "after " + " and ".join(
             f"{name} failed" if outcome == "failed" else name
@@ -139,4 +143,4 @@ def _cause(run: Run, before: Sequence[Need]) -> str:
         return f"for each message of {run.topic}"
     if run.http:
         return f"for each POST to port {run.http}"
-    return "when called" if run.called else "once for each version"
+    return "when called" if run.called else "once for each revision"

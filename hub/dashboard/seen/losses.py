@@ -1,7 +1,7 @@
-"""Losses that neighbours settled among themselves, second by second.
+"""Device failures and the failovers that followed, reconstructed from events.
 
-All seconds count from the last sign of life of the device that was lost, by the clock
-of whoever took its work over. What nobody told is not there.
+All durations count from the failed device's last heartbeat, by the clock of the device
+that took over. Only reported steps are included.
 """
 
 from collections.abc import Iterable, Sequence
@@ -11,9 +11,9 @@ from msgspec import Struct, field
 from edge.api.hub import Event
 
 TOGETHER_FOR = 60.0
-"""Seconds within which devices say the same of one loss."""
+"""Seconds within which reports from several devices describe one failure."""
 SETTLED_WITHIN = 600.0
-"""Seconds after which a takeover belongs to no loss before."""
+"""Seconds after a failure within which a takeover is attributed to it."""
 
 
 class Move(Struct, kw_only=True):
@@ -24,52 +24,52 @@ class Move(Struct, kw_only=True):
     term: int = 0
     taken_after: float = 0.0
     served_after: float = 0.0
-    """0.0 while it does not answer again."""
+    """Seconds until it served again, or 0.0 if it does not yet."""
 
 
 class Loss(Struct, kw_only=True):
-    """A device that its neighbours held dead, and what became of its work."""
+    """A device that its neighbours declared dead, and where its replicas moved."""
 
     peer: str
     site: str
     at: float
-    """When it was heard for the last time, by the hub's clock."""
+    """When it was last seen, by the hub's clock."""
     dead_after: float
     reason: str
     by: set[str] = field(default_factory=set)
-    """Who held it dead."""
+    """The neighbours that declared it dead."""
     moves: dict[str, Move] = field(default_factory=dict)
     """By slot."""
     back_at: float = 0.0
-    """When a neighbour heard it again."""
+    """When a neighbour reached it again."""
 
     @property
     def unanswered_for(self) -> float:
-        """Return for how long somebody had no answer, 0.0 where nothing moved."""
+        """Return the longest downtime of its replicas, or 0.0 if none moved."""
         return max((each.served_after for each in self.moves.values()), default=0.0)
 
 
 def fold(events: Iterable[Event]) -> Sequence[Loss]:
-    """Return the losses that events tell of, the newest first."""
+    """Return the device failures in these events, newest first."""
     newest: dict[str, Loss] = {}
-    found: list[Loss] = []
+    failures: list[Loss] = []
     for event in events:
         loss, at = newest.get(event.peer), event.happened_at or event.at
         if event.kind == "dead" and event.peer:
             if loss is None or loss.back_at or at - loss.at > TOGETHER_FOR:
-                loss = newest[event.peer] = _begun(event, at)
-                found.append(loss)
+                loss = newest[event.peer] = _new_failure(event, at)
+                failures.append(loss)
             loss.by.add(event.node)
         elif loss is None:
             continue
         elif event.kind == "alive":
             loss.back_at = loss.back_at or at
         elif event.slot and event.node and at - loss.at <= SETTLED_WITHIN:
-            _learn(loss, event)
-    return tuple(reversed(found))
+            _record_move(loss, event)
+    return tuple(reversed(failures))
 
 
-def _begun(event: Event, at: float) -> Loss:
+def _new_failure(event: Event, at: float) -> Loss:
     return Loss(
         peer=event.peer,
         site=event.site,
@@ -79,9 +79,9 @@ def _begun(event: Event, at: float) -> Loss:
     )
 
 
-def _learn(loss: Loss, event: Event) -> None:
-    """Take in what is told of a replica that had to move."""
-    if event.kind in {"takeover", "served"}:  # who serves may not be who tried first
+def _record_move(loss: Loss, event: Event) -> None:
+    """Record a takeover; a later one replaces an attempt by another device."""
+    if event.kind in {"takeover", "served"}:
         loss.moves[event.slot] = Move(
             slot=event.slot,
             node=event.node,

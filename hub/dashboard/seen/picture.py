@@ -1,7 +1,7 @@
-"""One picture of the fleet, folded once for everybody who looks at it.
+"""The fleet snapshot that is built once and shared by all dashboard viewers.
 
-Pages are cut from it without looking at thousands of devices again. Whoever serves them
-makes a new one when something changed, and no more often than it can afford.
+Pages are built from it without walking thousands of devices again. It is rebuilt when
+something changes, within a time budget.
 """
 
 from collections.abc import Mapping, Sequence
@@ -27,77 +27,77 @@ from hub.telemetry.history import History
 
 
 class Backdrop(Struct, frozen=True, kw_only=True):
-    """What is on the pages and not in the hub's state."""
+    """Dashboard data that is not part of the hub's fleet state."""
 
     version: str = ""
-    """Of the hub."""
+    """The hub's version."""
     url: str = ""
     hubs: tuple[HubRow, ...] = ()
-    """Who leads and who follows, where there are several."""
+    """The leader and its followers, if there are several hubs."""
     zone: tzinfo = UTC
     """The hub's time zone."""
     events: tuple[Event, ...] = ()
-    """The newest, oldest first."""
+    """The most recent events, oldest first."""
     alerts: tuple[AlertRow, ...] = ()
-    """What is wrong now, oldest first."""
+    """The active alerts, oldest first."""
     measurements: History | None = None
-    """A day of what devices measured."""
+    """The last day of device metrics."""
 
 
 class Picture(Struct, frozen=True, kw_only=True):
-    """The fleet as the pages show it."""
+    """The fleet's state, prepared for the dashboard's pages."""
 
     fleet: str
     folded_at: float
     rollouts: rollout_rows.View
-    """What a single device or rollout is told from."""
+    """The underlying state, for the pages of single devices and rollouts."""
     backdrop: Backdrop = field(default_factory=Backdrop)
     known_at: float = 0.0
-    """When it is known who is away; 0.0 if it is."""
+    """When the hub will know which devices are offline; 0.0 if it already does."""
     listens_since: float = 0.0
-    """Since when the hub hears devices; infinite while it does not."""
+    """When the hub started receiving from devices; infinite while it does not."""
     asks_for: str = ""
-    """What a restored hub asks the devices for."""
+    """The data that a restored hub is recovering from the devices."""
     devices: Mapping[str, DeviceLine] = field(default_factory=dict)
     replicas: Mapping[str, Replica] = field(default_factory=dict)
     """By slot."""
     deployments: tuple[DeploymentLine, ...] = ()
     jobs: tuple[JobLine, ...] = ()
     losses: Sequence[Loss] = ()
-    """What neighbours settled among themselves, the newest first."""
+    """Device failures that neighbours handled, newest first."""
     tokens: tuple[VoucherRow, ...] = ()
     passing: frozenset[int] = frozenset()
-    """Ports of the relay where two sites hear each other."""
+    """The UDP relay ports that carry traffic between two sites."""
     quiet: Mapping[str, float] = field(default_factory=dict)
-    """Sites at which somebody works, and until when."""
+    """Site under maintenance → end time."""
 
     @property
     def waiting(self) -> tuple[DeviceLine, ...]:
-        """Return the devices that wait to be let in."""
-        return tuple(each for each in self.devices.values() if each.word == "pending")
+        """Return the devices that await approval."""
+        return tuple(each for each in self.devices.values() if each.state == "pending")
 
 
-def fold(state: State, backdrop: Backdrop, now: float) -> Picture:
-    """Return the picture of a fleet as of ``now``."""
-    seen = rollout_rows.view(state, now)
-    words = lines.words(seen.fleet)
-    found = replicas.fold(rows.replicas(seen.fleet), words)
+def fold(state: State, extras: Backdrop, now: float) -> Picture:
+    """Return the dashboard's snapshot as of ``now``."""
+    view = rollout_rows.view(state, now)
+    states = lines.words(view.fleet)
+    slots = replicas.fold(rows.replicas(view.fleet), states)
     return Picture(
         fleet=state.ledger.fleet,
         folded_at=now,
-        backdrop=backdrop,
+        backdrop=extras,
         known_at=devices.known_at(state.ledger, state.signals),
         listens_since=state.listens_since,
         asks_for=state.recovery.said,
-        devices=lines.fold(seen.fleet, words, found),
-        replicas=found,
+        devices=lines.fold(view.fleet, states, slots),
+        replicas=slots,
         deployments=deployments.fold(
-            state.ledger.deployments, found.values(), state.courses
+            state.ledger.deployments, slots.values(), state.courses
         ),
-        jobs=jobs.fold(state.ledger.deployments, found.values()),
-        losses=losses.fold(backdrop.events),
+        jobs=jobs.fold(state.ledger.deployments, slots.values()),
+        losses=losses.fold(extras.events),
         tokens=enrolment.vouchers(state.ledger),
         quiet=state.ledger.quiet(now),
         passing=state.passing,
-        rollouts=seen,
+        rollouts=view,
     )

@@ -1,8 +1,8 @@
-"""The replicas of the fleet, each slot once, with the sign that people see.
+"""The fleet's replicas, one per slot, each with its status badge.
 
-While a slot changes hands two devices have it for a moment: what serves counts. A slot
-of a dead device that nobody took over runs nowhere; one of a silent device plays on,
-for all anybody knows.
+During a handover two devices briefly have the same slot; the serving one counts. A dead
+device's slot that was not taken over is down. An offline device's slot is assumed to be
+still running.
 """
 
 from collections.abc import Iterable, Mapping
@@ -10,82 +10,82 @@ from collections.abc import Iterable, Mapping
 from msgspec import Struct
 
 from edge.api.nodes import ReplicaRow
-from hub.dashboard.seen.signs import OF_DEVICES, OF_REPLICAS, Sign
+from hub.dashboard.seen.badges import OF_DEVICES, OF_REPLICAS, Sign
 
 SERVES_FIRST: tuple[Sign, ...] = (
     "ok",
     "busy",
-    "alone",
-    "silent",
+    "isolated",
+    "offline",
     "wait",
-    "rest",
+    "inactive",
     "down",
 )
 WORDS: dict[Sign, str] = {
-    "ok": "plays",
-    "busy": "changing",
-    "alone": "alone",
-    "silent": "silent",
-    "wait": "waits",
-    "rest": "set aside",
+    "ok": "healthy",
+    "busy": "in transition",
+    "isolated": "isolated",
+    "offline": "offline",
+    "wait": "waiting",
+    "inactive": "inactive",
     "down": "down",
 }
 
 
 class Replica(Struct, frozen=True, kw_only=True, gc=False):
-    """One slot, on the device that has it; ``sign`` says how it is."""
+    """One replica slot on its current device, with its status badge."""
 
     row: ReplicaRow
-    sign: Sign
+    badge: Sign
 
     @property
     def name(self) -> str:
-        """Return the name people know: without the device it belongs to."""
+        """Return the display name, without the device that it is bound to."""
         return f"{self.row.deployment}/{self.row.replica.partition('@')[0]}"
 
     @property
     def workload(self) -> str:
-        """Return which workload it is of."""
+        """Return its ``deployment/workload``."""
         return f"{self.row.deployment}/{self.row.workload}"
 
     @property
-    def word(self) -> str:
-        """Return what stands beside its sign."""
-        return WORDS[self.sign]
+    def state(self) -> str:
+        """Return the label next to its badge."""
+        return WORDS[self.badge]
 
     @property
     def is_bound(self) -> bool:
-        """Return whether it belongs to its device and never moves."""
+        """Return whether it is bound to its device and never moves."""
         return "@" in self.row.replica
 
 
-def fold(rows: Iterable[ReplicaRow], words: Mapping[str, str]) -> dict[str, Replica]:
-    """Return each slot that is wanted; ``words`` say how the devices are."""
-    found: dict[str, Replica] = {}
+def fold(rows: Iterable[ReplicaRow], states: Mapping[str, str]) -> dict[str, Replica]:
+    """Return each assigned slot's replica; ``states`` has the device states."""
+    best: dict[str, Replica] = {}
     wanted: set[str] = set()
     for row in rows:
-        if not row.node and words.get(row.replica.partition("@")[2]) == "pending":
-            continue  # nobody waits for what a device may not run yet
-        each = Replica(row=row, sign=_sign(row, words))
+        if not row.node and states.get(row.replica.partition("@")[2]) == "pending":
+            continue  # an unapproved device's replicas are not missing
+        replica = Replica(row=row, badge=_badge(row, states))
         if row.wanted:
             wanted.add(row.slot)
-        before = found.get(row.slot)
-        if before is None or _rank(each) < _rank(before):
-            found[row.slot] = each
-    return {slot: each for slot, each in found.items() if slot in wanted}
+        before = best.get(row.slot)
+        if before is None or _rank(replica) < _rank(before):
+            best[row.slot] = replica
+    return {slot: replica for slot, replica in best.items() if slot in wanted}
 
 
 def _rank(replica: Replica) -> tuple[int, int]:
-    return SERVES_FIRST.index(replica.sign), -replica.row.term
+    return SERVES_FIRST.index(replica.badge), -replica.row.term
 
 
-def _sign(row: ReplicaRow, words: Mapping[str, str]) -> Sign:
+def _badge(row: ReplicaRow, states: Mapping[str, str]) -> Sign:
     if not row.node:
         return "down"
     if row.healthy:
         return "ok"
     if row.state != "unknown":
         is_failing = row.state == "starting" and row.restarts > 0
-        return "down" if is_failing else OF_REPLICAS.get(row.state, "silent")
-    sign = OF_DEVICES.get(words.get(row.node, ""), "silent")
-    return {"look": "down", "ok": "silent", "new": "silent"}.get(sign, sign)  # type: ignore[return-value]
+        return "down" if is_failing else OF_REPLICAS.get(row.state, "offline")
+    badge = OF_DEVICES.get(states.get(row.node, ""), "offline")
+    return {"warning": "down", "ok": "offline", "new": "offline"}.get(badge, badge)  # type: ignore[return-value]

@@ -53,7 +53,7 @@ def test_one_that_does_not_is_refused(tmp_path: Path) -> None:
     for pair in ((chain, another), (torn, key), (chain, missing), (missing, key)):
         with pytest.raises(ConfigError, match="cannot"):
             certificate.take(tmp_path, *pair, 0.0)
-    with pytest.raises(ConfigError, match="has ended"):
+    with pytest.raises(ConfigError, match="has expired"):
         certificate.take(tmp_path, chain, key, FAR)
     assert not (tmp_path / CERTIFICATE).exists()
 

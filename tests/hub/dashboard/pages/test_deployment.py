@@ -28,15 +28,15 @@ def paused() -> Hub:
 @pytest.mark.parametrize(
     ("hub", "title", "steps"),
     [
-        (Hub(), "web 1 is everywhere.", ""),
+        (Hub(), "web 1 is fully deployed.", ""),
         (staged.rolling(), "web 2 is in wave 1 of 2.", "pause promote abort"),
         (staged.opened(), "web 2 is in wave 2 of 2.", "pause abort"),
         (
             paused(),
-            "web 2 is paused. 3 replicas have it, 0 stay at 1.",
+            "web 2 is paused. 3 replicas updated, 0 still on revision 1.",
             "resume abort",
         ),
-        (staged.failed(), "web 2 does not hold. All go back to 1.", ""),
+        (staged.failed(), "web 2 failed. Rolling back to revision 1.", ""),
     ],
 )
 def test_a_rollout_is_one_sentence_with_the_words_that_count(
@@ -53,9 +53,9 @@ def test_a_word_says_what_it_will_do() -> None:
     """In numbers, before anybody signs it."""
     texts = [each.text for each in page(staged.rolling()).steps]
     assert texts == [
-        "What began goes on. 2 replicas stay at 1 until a resume.",
-        "Opens wave 2 now: 2 more change without proof.",
-        "1 replica goes back to 1. Nothing said later takes that back.",
+        "Started updates finish. 2 replicas stay on revision 1 until you resume.",
+        "Starts wave 2 now: 2 more update without waiting.",
+        "1 replica rolls back to revision 1. This cannot be undone.",
     ]
 
 
@@ -63,8 +63,8 @@ def test_who_did_not_prove_it_is_listed_with_the_reason() -> None:
     """That is what a rollout waits for."""
     hub = staged.rolling()
     hub.run(2, N1, healthy=False, state="starting", reason="probing")
-    (only,) = page(hub).unsettled
-    assert (only.node, only.word, only.text) == ("n1", "changing", "probing")
+    (only,) = page(hub).pending
+    assert (only.node, only.state, only.text) == ("n1", "updating", "probing")
 
 
 def test_a_failure_says_why() -> None:
@@ -74,8 +74,8 @@ def test_a_failure_says_why() -> None:
 
 def test_versions_are_there_to_go_back_to() -> None:
     """The newest first."""
-    said = [(row.version, word) for row, _, word in page(staged.rolling()).versions]
-    assert said == [(2, "rolling out"), (1, "the way back")]
+    said = [(row.version, state) for row, _, state in page(staged.rolling()).revisions]
+    assert said == [(2, "rolling out"), (1, "rollback target")]
 
 
 def test_there_is_no_page_of_no_deployment() -> None:

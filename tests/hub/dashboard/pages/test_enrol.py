@@ -1,4 +1,4 @@
-from hub.dashboard.pages import asked, enrol
+from hub.dashboard.pages import enrol, filters
 from hub.dashboard.pages.enrol import EnrolPage
 from hub.dashboard.parts.times import HubClock
 from hub.dashboard.seen import picture
@@ -12,18 +12,18 @@ NAMES = "store-45-camera-1 store-45-till-1 store-45-till-2"
 def page(shops: Shops, query: str = "") -> EnrolPage:
     """The page of new devices."""
     seen = picture.fold(shops.state, Backdrop(), NOW)
-    return enrol.page(seen, asked.parse(query), HubClock(now=NOW))
+    return enrol.page(seen, filters.parse(query), HubClock(now=NOW))
 
 
 def test_devices_that_wait_are_shown_with_their_fingerprints() -> None:
     """As their own screens show them, so that people can compare."""
     found = page(corner_shops.troubled())
-    assert found.title == "3 devices wait to be let in."
+    assert found.title == "3 devices awaiting approval."
     ((site, newcomers),) = found.sites
     assert (site, len(newcomers)) == ("store-45", 3)
     first = newcomers[0]
     assert "d-" + "".join(first.groups) == first.device
-    assert first.text == ("Raspberry Pi 4 Model B · 10.7.0.12 · by token v-store-45")
+    assert first.text == ("Raspberry Pi 4 Model B · 10.7.0.12 · with token v-store-45")
 
 
 def test_the_command_lets_in_who_was_ticked() -> None:
@@ -38,10 +38,10 @@ def test_tokens_say_how_long_they_are_good() -> None:
     """And for how many."""
     (token,) = page(corner_shops.troubled()).tokens
     assert (token.used, token.share) == ("3 of 20 used", 15.0)
-    assert token.text == "Closes at 18 Dec, 09:00. Asks for approval."
+    assert token.text == "Expires at 18 Dec, 09:00. Requires approval."
 
 
 def test_nobody_waits_where_all_are_let_in() -> None:
     """There is nothing to compare."""
     found = page(corner_shops.well(1))
-    assert (found.title, found.sites) == ("Nobody waits.", ())
+    assert (found.title, found.sites) == ("No devices awaiting approval.", ())

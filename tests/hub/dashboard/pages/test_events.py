@@ -1,5 +1,5 @@
 from edge.api.hub import Event
-from hub.dashboard.pages import asked, events
+from hub.dashboard.pages import events, filters
 from hub.dashboard.pages.events import EventsPage
 from hub.dashboard.parts.times import DAY, HubClock
 from tests.support import corner_shops
@@ -10,12 +10,12 @@ TOLD = corner_shops.happened()
 
 def page(query: str = "", told: tuple[Event, ...] = TOLD) -> EventsPage:
     """The page of events."""
-    return events.page(told, asked.parse(query), HubClock(now=NOW))
+    return events.page(told, filters.parse(query), HubClock(now=NOW))
 
 
 def sizes(found: EventsPage) -> list[int]:
     """How many events each story has, newest first."""
-    return [len(story.events) for day in found.days for story in day.stories]
+    return [len(group.events) for day in found.days for group in day.groups]
 
 
 def test_events_that_belong_together_are_one_line() -> None:
@@ -23,9 +23,9 @@ def test_events_that_belong_together_are_one_line() -> None:
     found = page()
     assert sizes(found) == [10, 1, 1, 1]
     assert [day.name for day in found.days] == ["Today"]
-    loss = found.days[0].stories[0]
-    assert (loss.title, loss.where, loss.sign) == (
-        "store-7-till-2 was lost, its work moved",
+    loss = found.days[0].groups[0]
+    assert (loss.title, loss.where, loss.badge) == (
+        "store-7-till-2 went down, its replicas moved",
         "store-7",
         "down",
     )

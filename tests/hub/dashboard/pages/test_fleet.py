@@ -1,6 +1,6 @@
 import pytest
 
-from hub.dashboard.pages import asked, fleet
+from hub.dashboard.pages import filters, fleet
 from hub.dashboard.pages.fleet import FleetPage
 from hub.dashboard.parts.times import HubClock
 from hub.dashboard.seen import picture
@@ -17,23 +17,23 @@ def seen() -> Picture:
 
 def page(seen: Picture, query: str = "") -> FleetPage:
     """The first page, as it is asked for."""
-    return fleet.page(seen, asked.parse(query), HubClock(now=seen.folded_at))
+    return fleet.page(seen, filters.parse(query), HubClock(now=seen.folded_at))
 
 
 def test_sites_keep_their_places_and_say_what_is_wrong(seen) -> None:
     """Sorted by name, never by trouble."""
     tiles = {each.name: each for each in page(seen).tiles}
     assert list(tiles)[:3] == ["depot", "store-1", "store-2"]
-    words = {name: each.word for name, each in tiles.items() if each.tint}
+    words = {name: each.state for name, each in tiles.items() if each.tint}
     assert words == {
-        "depot": "1 lost",
-        "store-2": "silent",
+        "depot": "1 degraded",
+        "store-2": "offline",
         "store-3": "1 down",
-        "store-5": "1 alone",
+        "store-5": "1 isolated",
         "store-7": "1 down",
         "store-45": "3 new",
     }
-    assert tiles["store-1"].word == "7"
+    assert tiles["store-1"].state == "7"
 
 
 def test_a_site_at_which_somebody_works_is_calm() -> None:
@@ -43,22 +43,26 @@ def test_a_site_at_which_somebody_works_is_calm() -> None:
     shops.take(builders.maintenance(site="store-7", until=until))
     seen = picture.fold(shops.state, Backdrop(), shops.now)
     (tile,) = (each for each in page(seen).tiles if each.name == "store-7")
-    assert (tile.tint, tile.sign, tile.word) == ("hush", "rest", "maintenance")
-    assert tile.counts == {"rest": 1, "ok": 6}
+    assert (tile.tint, tile.badge, tile.state) == (
+        "tint-muted",
+        "inactive",
+        "maintenance",
+    )
+    assert tile.counts == {"inactive": 1, "ok": 6}
 
 
 def test_a_search_finds_devices_and_their_sites(seen) -> None:
     """By site, name or role, in every state or in some."""
-    found = page(seen, "q=till&state=down&state=silent")
+    found = page(seen, "q=till&state=down&state=offline")
     assert [each.name for each in found.tiles] == ["store-2", "store-7"]
-    assert found.found == "2 of 10 sites"
+    assert found.count_text == "2 of 10 sites"
     assert found.rows[0].name == "store-7-till-2"
-    assert found.rows_found == 4
+    assert found.row_count == 4
 
 
 def test_what_needs_a_person_is_there_whatever_is_searched(seen) -> None:
     """A filter must not hide a fire."""
-    assert page(seen, "q=nobody").needs == page(seen).needs
+    assert page(seen, "q=nobody").attention == page(seen).attention
 
 
 def test_of_many_sites_only_those_with_a_doubt_are_drawn() -> None:
@@ -79,4 +83,4 @@ def test_a_large_site_shows_numbers() -> None:
     shops = corner_shops.Shops()
     shops.site("depot", [f"gate-{number}" for number in range(40)])
     (tile,) = page(picture.fold(shops.settle().state, Backdrop(), shops.now)).tiles
-    assert (tile.signs, tile.counts) == ((), {"ok": 40})
+    assert (tile.badges, tile.counts) == ((), {"ok": 40})

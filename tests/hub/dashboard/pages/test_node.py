@@ -35,21 +35,21 @@ def test_a_lost_device_says_where_its_work_is(seen) -> None:
         ("down", "1 replica is down"),
         ("ok", "2 moved to neighbours"),
     )
-    assert [(each.replica.name, each.where) for each in found.work] == [
-        ("tills/till", "nowhere: it belongs to this device"),
+    assert [(each.replica.name, each.where) for each in found.replicas] == [
+        ("tills/till", "nowhere: it is bound to this device"),
         ("prices/prices.7", "till-3"),
         ("payments/queue.7", "till-1"),
     ]
-    assert [each.unanswered for each in found.work] == ["12 min", "1.6 s", "8.1 s"]
+    assert [each.downtime for each in found.replicas] == ["12 min", "1.6 s", "8.1 s"]
     assert found.reason.startswith("Dead, say store-7-camera-1, ")
 
 
 @pytest.mark.parametrize(
     ("name", "steps"),
     [
-        ("store-7-till-2", "Look, Set aside, Replace"),
-        ("store-45-till-1", "Let it in, Replace"),
-        ("store-1-till-2", "Set aside, Empty it, Replace"),
+        ("store-7-till-2", "Check, Cordon, Revoke"),
+        ("store-45-till-1", "Approve, Revoke"),
+        ("store-1-till-2", "Cordon, Drain, Revoke"),
     ],
 )
 def test_each_step_makes_sense_now(seen, name: str, steps: str) -> None:
@@ -72,7 +72,7 @@ def test_a_device_that_was_set_aside_can_come_back() -> None:
 def test_a_device_says_what_it_is(seen) -> None:
     """As it is printed on its box, and on its screen."""
     found = page(seen, "store-7-till-2")
-    told: dict[str, Any] = dict(found.pairs)
+    told: dict[str, Any] = dict(found.facts)
     assert told["Model"] == "Raspberry Pi 4 Model B, arm64"
     assert told["Size"] == "4 cores, 3.7 GiB memory"
     assert told["Disk"] == "9.1 of 29 GiB free"

@@ -5,8 +5,8 @@ from hub.dashboard.parts.times import HubClock
 def missing(name: str) -> rendering.Shown:
     """A small page with a name on it."""
     around = {**addresses.FRAME, "clock": HubClock(now=1.0), "title": "none"}
-    values = {**around, "name": name, "meant": "", "kind": "nodes"}
-    return rendering.render("missing.html", values, rendering.NOT_FOUND)
+    values = {**around, "name": name, "suggestion": "", "kind": "nodes"}
+    return rendering.render("not_found.html", values, rendering.NOT_FOUND)
 
 
 def test_what_people_wrote_stays_text() -> None:

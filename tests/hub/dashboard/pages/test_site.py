@@ -1,7 +1,7 @@
 import pytest
 
 from hub.dashboard.pages import site
-from hub.dashboard.pages.asked import Asked
+from hub.dashboard.pages.filters import Asked
 from hub.dashboard.pages.site import SitePage
 from hub.dashboard.seen import picture
 from hub.dashboard.seen.picture import Backdrop
@@ -20,11 +20,11 @@ def page(shops: Shops, name: str) -> SitePage:
 @pytest.mark.parametrize(
     ("name", "title"),
     [
-        ("store-1", "store-1 plays."),
-        ("store-2", "store-2 is silent."),
-        ("store-3", "store-3 plays but 1."),
-        ("store-7", "store-7 plays on without till-2."),
-        ("store-45", "store-45 waits to be let in."),
+        ("store-1", "store-1 is up."),
+        ("store-2", "store-2 is offline."),
+        ("store-3", "store-3: 1 replica down."),
+        ("store-7", "store-7 is running without till-2."),
+        ("store-45", "store-45 is awaiting approval."),
     ],
 )
 def test_a_site_is_one_sentence(name: str, title: str) -> None:
@@ -36,9 +36,9 @@ def test_a_site_says_what_moved_by_itself() -> None:
     """That is what nobody has to do."""
     found = page(corner_shops.troubled(), "store-7")
     assert found.text == (
-        "7 of 8 replicas healthy, 1 down, 2 moved to neighbours by themselves."
+        "7 of 8 replicas healthy, 1 down, 2 failed over to neighbours."
     )
-    assert found.playing == "6 of 7 devices play"
+    assert found.online_text == "6 of 7 devices online"
 
 
 def test_who_was_revoked_is_no_longer_of_the_site() -> None:
@@ -46,25 +46,28 @@ def test_who_was_revoked_is_no_longer_of_the_site() -> None:
     shops = corner_shops.well(2)
     gone = corner_shops.print_of("store-1-gate")
     shops.take(builders.revocation(devices=(gone,)))
-    assert page(shops, "store-1").playing == "6 of 6 devices play"
+    assert page(shops, "store-1").online_text == "6 of 6 devices online"
 
 
 def test_one_more_loss_is_thought_through() -> None:
     """Before it happens."""
     shops = corner_shops.well(2)
     outlook = page(shops, "store-1").outlook
-    assert (outlook.sign, outlook.text) == (
+    assert (outlook.badge, outlook.text) == (
         "ok",
-        "Everything that may move still has a place.",
+        "Every movable replica can fail over.",
     )
     lone = Shops()
     lone.site("kiosk", ["till-1"])
     lone.run("kiosk-till-1", "prices/prices.1")
     corner_shops.deployments(lone)
     outlook = page(lone.settle(), "kiosk").outlook
-    assert (outlook.sign, outlook.text) == (
-        "look",
-        "Without kiosk-till-1 nobody could run prices/prices.1: it has no neighbour.",
+    assert (outlook.badge, outlook.text) == (
+        "warning",
+        (
+            "Without kiosk-till-1 no device could run prices/prices.1: "
+            "it has no neighbour."
+        ),
     )
 
 
@@ -76,8 +79,8 @@ def test_voters_that_are_missing_are_told() -> None:
     shops.take(builders.voters(site="store-1", voters=ids))
     shops.silence("store-1-till-3", at("14:00"))
     assert page(shops, "store-1").outlook.voters == (
-        "Work that may never run twice needs 2 of 3 voters. "
-        "2 are there: store-1-till-1, store-1-till-2."
+        "Strict failover needs 2 of 3 voters. "
+        "2 are online: store-1-till-1, store-1-till-2."
     )
 
 

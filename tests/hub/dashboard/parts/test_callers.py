@@ -19,7 +19,7 @@ def at(shops: Shops, site: str) -> list[tuple[str, str, str, str]]:
     seen = picture.fold(shops.state, Backdrop(), shops.now)
     devices = [each for each in seen.devices.values() if each.site == site]
     found = callers.at(seen, devices)
-    return [(each.name, each.sign, each.word, each.callers) for each in found]
+    return [(each.name, each.badge, each.state, each.callers) for each in found]
 
 
 def test_a_site_shows_what_answers_there() -> None:
@@ -53,8 +53,13 @@ def test_a_tunnel_to_another_site_says_whether_something_passes() -> None:
     door = Door(site="store", by=here, device=there, number=2, port=8500)
     plan = replace(builders.plan(), site="kiosk", doors=(door,))
     ledger.others[Plan] = {"kiosk": plan}
-    for passing, word in ((frozenset({8500}), "passes"), (frozenset(), "nothing")):
+    for passing, state in (
+        (frozenset({8500}), "connected"),
+        (frozenset(), "no traffic"),
+    ):
         shops.state.passing = passing
-        (way,) = callers.ways(picture.fold(shops.state, Backdrop(), shops.now), "kiosk")
+        (way,) = callers.tunnels(
+            picture.fold(shops.state, Backdrop(), shops.now), "kiosk"
+        )
         assert (way.site, way.ends) == ("store", "kiosk-till-1 ↔ store-till-1")
-        assert way.word.startswith(word)
+        assert way.state.startswith(state)

@@ -27,7 +27,7 @@ def test_a_chart_is_there_where_something_was_measured() -> None:
     assert drawn(
         {"cpu_percent": 1.0}, {"cpu_percent": 12.4, "mem_used_bytes": 2**30}
     ) == {
-        "Processor": "12 %",
+        "CPU": "12 %",
         "Memory": "1,024 MiB",
     }
     assert charts.of(None, "n1", NOW) == ()

@@ -27,12 +27,12 @@ def test_neighbours_that_say_the_same_are_one_line() -> None:
     parts = {"node": "n2", "peer": "n1", "slot": "web/web.1", "term": 2}
     taken = event("n2 web/web.1", "takeover", at=2.0, **parts)
     assert told(*dead, taken) == [
-        "n2 took web/web.1 over, in term 2",
+        "n2 took over web/web.1, in term 2",
         "3 neighbours agree that it is dead",
     ]
 
 
 def test_a_kind_without_a_sign_went_as_it_should() -> None:
     """A new kind of event is no alarm."""
-    assert happened.sign(event("n1", "dead")) == "down"
-    assert happened.sign(event("n1", "of tomorrow")) == "ok"
+    assert happened.badge(event("n1", "dead")) == "down"
+    assert happened.badge(event("n1", "of tomorrow")) == "ok"

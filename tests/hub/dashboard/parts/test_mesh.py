@@ -16,8 +16,11 @@ def drawn(site: str) -> Mesh | None:
 def test_a_device_that_nobody_hears_is_on_top() -> None:
     """Six others hear each other: fifteen lines."""
     found = drawn("store-7")
-    assert found.says == "6 devices hear each other. Nobody hears till-2."
-    assert [each.name for each in found.dots if not each.is_heard] == ["till-2"]
+    assert (
+        found.description
+        == "6 devices can reach each other. No device can reach till-2."
+    )
+    assert [each.name for each in found.dots if not each.is_reachable] == ["till-2"]
     assert (found.dots[0].name, found.dots[0].x, found.dots[0].y) == ("till-2", 210, 56)
     assert len(found.lines) == 15
 

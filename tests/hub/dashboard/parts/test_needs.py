@@ -3,7 +3,7 @@ from typing import Any
 import pytest
 
 from edge.api.alerts import AlertRow
-from hub.dashboard.parts import needs, verdict
+from hub.dashboard.parts import headline, needs
 from hub.dashboard.parts.needs import Need
 from hub.dashboard.seen import picture
 from hub.dashboard.seen.picture import Backdrop, Picture
@@ -14,26 +14,26 @@ from tests.support.corner_shops import NOW, STORE, Shops, at
 def told(shops: Shops) -> list[tuple[str, str, str]]:
     """Sign, title and text of each need."""
     snapshot = picture.fold(shops.state, Backdrop(), shops.now)
-    return [(each.sign, each.title, each.text) for each in needs.of(snapshot)]
+    return [(each.badge, each.title, each.text) for each in needs.of(snapshot)]
 
 
 def test_the_worst_comes_first_each_with_its_cause() -> None:
     """The person on duty reads from the top."""
     found = told(corner_shops.troubled())
-    assert [(sign, title) for sign, title, _ in found] == [
+    assert [(badge, title) for badge, title, _ in found] == [
         ("down", "store-7-till-2 is dead"),
-        ("down", "signs/player fails in store-3"),
-        ("look", "depot-spare-1 is dead"),
-        ("silent", "store-2 is silent"),
-        ("alone", "store-5-camera-1 lost the hub"),
-        ("new", "3 devices wait to be let in"),
+        ("down", "signs/player is failing in store-3"),
+        ("warning", "depot-spare-1 is dead"),
+        ("offline", "store-2 is offline"),
+        ("isolated", "store-5-camera-1 cannot reach the hub"),
+        ("new", "3 devices awaiting approval"),
     ]
     dead, failing, covered, silent, alone, new = (text for _, _, text in found)
     assert dead.startswith("tills/till is down until it is back, 2 replicas moved to ")
-    assert failing == "On display-1 it ended 9 times: cannot open /dev/dri/card0."
-    assert covered == "Nobody is without service: a neighbour plays its part."
-    assert silent.startswith("All 7 devices went quiet in one second: its uplink, most")
-    assert alone.endswith(" and 3 more passed on its sign of life. Look at its uplink.")
+    assert failing == "On display-1 it exited 9 times: cannot open /dev/dri/card0."
+    assert covered == "No service is down: a neighbour took over."
+    assert silent.startswith("All 7 devices went offline at once: most likely")
+    assert alone.endswith(" and 3 more passed on its sign of life. Check its uplink.")
     assert new == "At store-45. Compare their fingerprints."
 
 
@@ -50,21 +50,21 @@ def test_a_workload_that_fails_in_many_shops_is_one_need() -> None:
         slot = f"signs/player@{device}"
         shops.run(device, slot, state="failed", healthy=False, since=shops.now)
         shops.hear(device, shops.now)
-    ((sign, title, text),) = told(shops)
-    assert (sign, title) == ("down", "signs/player fails on 3 devices")
-    assert text == "On store-1-display-1 it does not run."
+    ((badge, title, text),) = told(shops)
+    assert (badge, title) == ("down", "signs/player is failing on 3 devices")
+    assert text == "On store-1-display-1 it is not running."
 
 
 def test_part_of_a_site_that_is_silent_is_not_its_uplink() -> None:
     """Nothing is guessed that something speaks against."""
     shops = corner_shops.well()
     shops.silence("store-1-gate", at("13:00"))
-    assert told(shops)[0][1] == "store-1-gate is silent"
+    assert told(shops)[0][1] == "store-1-gate is offline"
     shops.silence("store-1-till-1", at("13:10"))
-    assert told(shops)[0][1] == "2 devices of store-1 are silent"
+    assert told(shops)[0][1] == "2 devices of store-1 are offline"
     for each in STORE:
         shops.silence(f"store-1-{each}", at("13:00") + len(each))
-    assert told(shops)[0][2].startswith("All 7 devices went quiet: ")
+    assert told(shops)[0][2].startswith("All 7 devices went offline: ")
 
 
 def test_a_rollout_that_waits_for_a_word_is_a_need() -> None:
@@ -116,7 +116,7 @@ def working(site: str, shops: Shops) -> Shops:
 def test_an_alert_needs_a_person_with_its_cause_and_next_step() -> None:
     """Amber: everybody is served."""
     (found,) = added(disk(WELL))
-    assert (found.sign, found.href) == ("look", f"/nodes/{WELL}")
+    assert (found.badge, found.href) == ("warning", f"/nodes/{WELL}")
     assert found.title == f"The disk of {WELL} has 90 of 4096 MiB left"
     assert found.advice == f"`podman system df -v` on {WELL} shows what takes it."
     assert added() == []  # it leaves when it ended
@@ -125,9 +125,9 @@ def test_an_alert_needs_a_person_with_its_cause_and_next_step() -> None:
 def test_a_device_with_a_need_and_an_alert_is_there_once() -> None:
     """Its disk may be why it died."""
     (found,) = added(disk(LOST))
-    assert (found.sign, found.title) == ("down", f"{LOST} is dead")
+    assert (found.badge, found.title) == ("down", f"{LOST} is dead")
     assert found.text.endswith(
-        f"Look at its power and network. The disk of {LOST} has 90 of 4096 MiB left."
+        f"Check its power and network. The disk of {LOST} has 90 of 4096 MiB left."
     )
 
 
@@ -146,7 +146,7 @@ def test_what_the_page_says_itself_is_not_said_again(kind: str, subject: str) ->
 
 def test_what_is_about_no_device_leads_where_it_helps() -> None:
     """A rollout, a secret, a key."""
-    why = "revision 8 of signs failed and was taken back: it exits"
+    why = "revision 8 of signs failed and was rolled back: it exits"
     stuck = alert("rollout-stuck", why, "signs", advice="edgectl rollout status signs")
     unset = alert("secret-unsealed", "secret tills/pin is used", "tills/pin")
     key = alert(
@@ -158,7 +158,7 @@ def test_what_is_about_no_device_leads_where_it_helps() -> None:
     found = {each.href: each for each in added(stuck, unset, key)}
     assert found.keys() == {"/deployments/signs", "/deployments/tills", ""}
     rollout = found["/deployments/signs"]
-    assert rollout.title == "Revision 8 of signs failed and was taken back"
+    assert rollout.title == "Revision 8 of signs failed and was rolled back"
     assert (rollout.text, rollout.advice) == (
         "It exits.",
         "`edgectl rollout status signs`",
@@ -173,9 +173,9 @@ def test_where_somebody_works_nobody_else_is_called() -> None:
     titles = [each.title for each in needs.joined(needs.of(known), known)]
     assert not any("store-7" in each for each in titles)
     assert any(WELL in each for each in titles)
-    headline = verdict.of(known)
-    assert headline.title == "Everybody plays but 1."
-    assert "2 are down, 1 of them where somebody works" in headline.text
+    result = headline.of(known)
+    assert result.title == "1 of 66 replicas is down."
+    assert "2 are down, 1 of them under maintenance" in result.text
 
 
 def test_a_page_of_a_site_or_device_has_what_is_said_of_it() -> None:
@@ -186,6 +186,6 @@ def test_a_page_of_a_site_or_device_has_what_is_said_of_it() -> None:
     ]
     known = seen(shops=working("store-7", corner_shops.troubled()))
     (works,) = needs.at(known, "store-7", {LOST})
-    assert works.sign == "rest"
-    assert works.title == "Somebody works at store-7 until 16:14"
+    assert works.badge == "inactive"
+    assert works.title == "store-7 is under maintenance until 16:14"
     assert works.advice == "`edgectl maintenance store-7 --end`"

@@ -16,7 +16,7 @@ def test_what_settled_today_is_told_with_its_seconds() -> None:
     """The newest first."""
     assert told(corner_shops.happened()) == [
         ("store-7: 2 replicas moved to neighbours", "8.1 s"),
-        ("Broker away for 4 min: nothing stopped", "0 s"),
+        ("Broker down for 4 min: nothing stopped", "0 s"),
     ]
 
 
@@ -32,4 +32,4 @@ def test_a_device_that_came_back_is_told() -> None:
         Event(at=NOW - 60, kind="dead", **said),
         Event(at=NOW - 12, kind="alive", **said),
     )
-    assert told(both) == [("n1 was away and came back", "48 s")]
+    assert told(both) == [("n1 went down and came back", "48 s")]

@@ -14,10 +14,18 @@ def seen(hub: Hub) -> tuple[WaveView, ...]:
 def test_each_wave_shows_its_devices() -> None:
     """Those that wait refuse to change before."""
     first, second = seen(staged.rolling())
-    assert (first.place, first.who, first.headline) == ("here", "n1", "0 of 1 proved")
-    assert first.signs == ["busy"]
-    assert (second.place, second.who, second.headline) == ("later", "100%", "2 wait")
-    assert second.text == "Devices refuse to change before wave 1 proved it."
+    assert (first.position, first.targets, first.headline) == (
+        "here",
+        "n1",
+        "0 of 1 verified",
+    )
+    assert first.badges == ["busy"]
+    assert (second.position, second.targets, second.headline) == (
+        "later",
+        "100%",
+        "2 waiting",
+    )
+    assert second.text == "Devices update only after wave 1 is verified."
 
 
 def test_who_is_offline_is_not_waited_for() -> None:
@@ -25,6 +33,6 @@ def test_who_is_offline_is_not_waited_for() -> None:
     hub = staged.opened()
     hub.away(N2)
     first, second = seen(hub)
-    assert (first.place, first.signs) == ("past", ["ok"])
-    assert sorted(second.signs) == ["busy", "silent"]
-    assert second.text == "1 changing, 1 offline."
+    assert (first.position, first.badges) == ("past", ["ok"])
+    assert sorted(second.badges) == ["busy", "offline"]
+    assert second.text == "1 updating, 1 offline."

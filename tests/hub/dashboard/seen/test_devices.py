@@ -16,10 +16,10 @@ def lines() -> dict[str, DeviceLine]:
 def test_a_dead_device_is_red_only_while_its_work_runs_nowhere(lines) -> None:
     """Else nobody believes red on the day when it counts."""
     till, spare = lines["store-7-till-2"], lines["depot-spare-1"]
-    assert (till.sign, till.word, spare.sign, spare.word) == (
+    assert (till.badge, till.state, spare.badge, spare.state) == (
         "down",
         "dead",
-        "look",
+        "warning",
         "dead",
     )
     assert till.why == "tills/till is down until it is back; 2 replicas moved"
@@ -29,14 +29,14 @@ def test_a_dead_device_is_red_only_while_its_work_runs_nowhere(lines) -> None:
 def test_a_device_is_red_whose_work_fails(lines) -> None:
     """The device itself is well."""
     line = lines["store-3-display-1"]
-    assert (line.sign, line.word) == ("down", "down")
-    assert line.why == "signs/player ended 9 times: cannot open /dev/dri/card0"
+    assert (line.badge, line.state) == ("down", "down")
+    assert line.why == "signs/player exited 9 times: cannot open /dev/dri/card0"
 
 
 def test_everybody_else_is_as_the_hub_says(lines) -> None:
     """A silent device plays on, one that is relayed as well."""
     names = ["store-2-gate", "store-5-camera-1", "store-45-till-1", "store-1-gate"]
-    assert [lines[each].sign for each in names] == ["silent", "alone", "new", "ok"]
+    assert [lines[each].badge for each in names] == ["offline", "isolated", "new", "ok"]
     assert lines["store-1-till-2"].runs == "payments 4, prices 21, tills 11"
 
 

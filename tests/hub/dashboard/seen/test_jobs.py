@@ -23,7 +23,7 @@ def lines(hub: NewHub):
         ("ready", DONE, ("ok", "3 done")),
         ("ready", None, ("wait", "3 ready")),
         ("running", DONE, ("busy", "3 running")),
-        ("backing-off", DONE, ("look", "3 trying again")),
+        ("backing-off", DONE, ("warning", "3 retrying")),
         ("ready", JobStatus(outcome="done", turn="waiting"), ("wait", "3 waiting")),
         ("ready", JobStatus(turn="passed over"), ("wait", "3 not needed")),
     ],
@@ -32,7 +32,7 @@ def test_a_job_has_the_sign_of_its_run(state, told, shown) -> None:
     """What a step did yesterday says nothing of tonight's run."""
     hub = NewHub(staged.version(1, workloads=(NIGHTLY,)))
     hub.run(1, state=state, job=told)
-    assert lines(hub)[0].signs == [shown]
+    assert lines(hub)[0].badges == [shown]
 
 
 def test_many_devices_are_one_line_with_the_worst_first() -> None:
@@ -44,13 +44,13 @@ def test_many_devices_are_one_line_with_the_worst_first() -> None:
     hub.away(N1)
     hub.decide()
     (line,) = lines(hub)
-    assert [word for _, word in line.signs] == ["1 failed", "1 silent", "1 done"]
+    assert [state for _, state in line.badges] == ["1 failed", "1 offline", "1 done"]
     assert (line.next_at, line.last.ended_at) == (NOW + 60, NOW - 1)
 
 
 def test_steps_stand_in_their_order() -> None:
     """A job by itself is no workflow, and a service no job."""
-    needed = {"alarm": ("send:failed",), "alone": (), "send": ("collect",)}
+    needed = {"alarm": ("send:failed",), "isolated": (), "send": ("collect",)}
     steps = [builders.workload(n, run=Run(), needs=e) for n, e in needed.items()]
     document = builders.deployment(workloads=(*steps, NIGHTLY, builders.workload()))
     (flow,) = jobs.workflows(jobs.fold({"web": document}, ()))

@@ -31,22 +31,22 @@ def fold(*rows: ReplicaRow, **words: str) -> Replica:
 
 
 @pytest.mark.parametrize(
-    ("word", "sign"),
+    ("state", "badge"),
     [
         ("dead", "down"),
-        ("offline", "silent"),
-        ("relayed", "alone"),
-        ("leaving", "rest"),
-        ("a word of tomorrow", "silent"),
+        ("offline", "offline"),
+        ("relayed", "isolated"),
+        ("leaving", "inactive"),
+        ("a word of tomorrow", "offline"),
     ],
 )
-def test_what_a_lost_device_ran_is_as_the_device(word: str, sign: str) -> None:
+def test_what_a_lost_device_ran_is_as_the_device(state: str, badge: str) -> None:
     """Red is for what runs nowhere: a silent device plays on."""
-    assert fold(row(state="unknown", healthy=False), n1=word).sign == sign
+    assert fold(row(state="unknown", healthy=False), n1=state).badge == badge
 
 
 @pytest.mark.parametrize(
-    ("changes", "sign"),
+    ("changes", "badge"),
     [
         ({"state": "pulling"}, "busy"),
         ({"state": "starting"}, "busy"),
@@ -56,9 +56,9 @@ def test_what_a_lost_device_ran_is_as_the_device(word: str, sign: str) -> None:
         ({"state": "waiting", "node": ""}, "down"),
     ],
 )
-def test_a_replica_that_is_not_healthy_says_why(changes: Any, sign: str) -> None:
+def test_a_replica_that_is_not_healthy_says_why(changes: Any, badge: str) -> None:
     """One that starts again and again serves nobody."""
-    assert fold(row(**{"healthy": False, **changes})).sign == sign
+    assert fold(row(**{"healthy": False, **changes})).badge == badge
 
 
 def test_a_slot_that_changed_hands_is_where_it_serves() -> None:
@@ -67,7 +67,7 @@ def test_a_slot_that_changed_hands_is_where_it_serves() -> None:
     taken = row("n2", wanted=0, term=2)
     for both in ([lost, taken], [taken, lost]):
         found = fold(*both, n1="dead", n2="ready")
-        assert (found.row.node, found.sign) == ("n2", "ok")
+        assert (found.row.node, found.badge) == ("n2", "ok")
 
 
 def test_what_nobody_wants_any_more_is_not_shown() -> None:
@@ -79,7 +79,7 @@ def test_nobody_misses_what_belongs_to_a_newcomer() -> None:
     """It may run nothing before somebody lets it in: that is no outage."""
     waits = row("", replica="web@n9", slot="web/web@n9", healthy=False, state="waiting")
     assert replicas.fold([waits], {"n9": "pending"}) == {}
-    assert fold(waits, n9="cordoned").sign == "down"
+    assert fold(waits, n9="cordoned").badge == "down"
 
 
 def test_a_name_does_not_repeat_its_device() -> None:

@@ -1,7 +1,6 @@
-"""What a page is asked for in its address: words, states, and which page of a list.
+"""The filters in a page's URL query: search text, states and page number.
 
-A view can be sent to a colleague, because all of it is in the address. What makes no
-sense there is passed over.
+All view state is in the URL, so a view can be shared. Invalid values are ignored.
 """
 
 import re
@@ -21,59 +20,59 @@ Row = TypeVar("Row")
 
 
 class Asked(Struct, frozen=True, kw_only=True):
-    """The filters of a page."""
+    """The search, state and pagination parameters of a page."""
 
     text: str = ""
-    """What was typed into the search."""
-    signs: tuple[str, ...] = ()
+    """The text in the search field."""
+    badges: tuple[str, ...] = ()
     is_list: bool = False
-    """Whether devices are wanted as a list, not as a map."""
+    """Whether to show devices as a list instead of a map."""
     page: int = 1
     devices: tuple[str, ...] = ()
-    """Devices that were ticked."""
+    """The devices whose checkbox is ticked."""
     before: int = 0
-    """The event before which older ones are wanted, 0 for the newest."""
+    """Show events older than this ID; 0 shows the newest."""
     after: int | None = None
-    """The newest event that is on the page already, where it asks for live parts; 0
-    where nothing had happened."""
+    """For live updates: the ID of the newest event already on the page, or 0 if the
+    page had none."""
 
     @property
     def words(self) -> tuple[str, ...]:
-        """Return what has to be in everything that is found."""
+        """Return the lower-case words that every result must contain."""
         return tuple(self.text.lower().split()[:WORDS_MAX])
 
     @property
     def is_filtered(self) -> bool:
-        """Return whether anything is left out."""
-        return bool(self.words or self.signs)
+        """Return whether any filter is set."""
+        return bool(self.words or self.badges)
 
-    def finds(self, text: str, sign: str) -> bool:
-        """Return whether something is wanted that has this text and sign."""
-        is_wanted = not self.signs or sign in self.signs
+    def finds(self, text: str, badge: str) -> bool:
+        """Return whether an item with this text and badge passes the filters."""
+        is_wanted = not self.badges or badge in self.badges
         return is_wanted and all(word in text for word in self.words)
 
     def cut(self, rows: Sequence[Row]) -> Sequence[Row]:
-        """Return the rows of the page that is asked for."""
+        """Return the rows of the requested page."""
         return rows[(self.page - 1) * ROWS : self.page * ROWS]
 
-    def until(self, rows: int) -> int:
-        """Return the number of the last one of so many rows on this page."""
+    def last_row(self, rows: int) -> int:
+        """Return the overall number of the last row, given this page's row count."""
         return (self.page - 1) * ROWS + rows
 
-    def older(self, event: int) -> str:
-        """Return the query that asks for what happened before an event."""
-        return replace(self, before=event, after=None).address()
+    def query_before(self, event: int) -> str:
+        """Return the query string for the events before an event ID."""
+        return replace(self, before=event, after=None).query_string()
 
     def since(self, event: int) -> str:
-        """Return the query that asks for what is new behind an event."""
+        """Return the query string for the events after an event ID."""
         return replace(
             self, after=event if self.after is None else self.after
-        ).address()
+        ).query_string()
 
-    def address(self, page: int = 1) -> str:
-        """Return the query that asks for the same on another page of the list."""
+    def query_string(self, page: int = 1) -> str:
+        """Return the query string with the same filters for a page number."""
         fields = [("q", self.text)] if self.text else []
-        fields += [("state", each) for each in self.signs]
+        fields += [("state", each) for each in self.badges]
         fields += [("view", "list")] if self.is_list else []
         fields += [("page", str(page))] if page > 1 else []
         fields += [("device", each) for each in self.devices]
@@ -83,20 +82,20 @@ class Asked(Struct, frozen=True, kw_only=True):
 
 
 def _number(fields: Mapping[str, Sequence[str]], name: str) -> int | None:
-    """Return a number of an address, None where there is none."""
-    found = NUMBER.fullmatch(fields.get(name, [""])[-1])
-    return int(found[0]) if found else None
+    """Return a numeric query parameter, or None if it is absent or invalid."""
+    match = NUMBER.fullmatch(fields.get(name, [""])[-1])
+    return int(match[0]) if match else None
 
 
 def parse(query: str) -> Asked:
-    """Return what an address asks for; ``query`` is what stands behind its ``?``."""
+    """Parse the filters from a URL's query string."""
     try:
         fields = parse_qs(query, max_num_fields=FIELDS_MAX)
     except ValueError:
         return Asked()
     return Asked(
         text=fields.get("q", [""])[-1][:TEXT_MAX].strip(),
-        signs=tuple(dict.fromkeys(fields.get("state", []))),
+        badges=tuple(dict.fromkeys(fields.get("state", []))),
         is_list=fields.get("view", [""])[-1] == "list",
         page=_number(fields, "page") or 1,
         devices=tuple(dict.fromkeys(fields.get("device", []))),

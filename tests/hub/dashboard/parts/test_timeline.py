@@ -1,5 +1,5 @@
-from hub.dashboard.parts import score
-from hub.dashboard.parts.score import Score
+from hub.dashboard.parts import timeline
+from hub.dashboard.parts.timeline import Score
 from hub.dashboard.seen import losses
 from hub.dashboard.seen.losses import Loss, Move
 from tests.support import corner_shops
@@ -8,7 +8,7 @@ from tests.support import corner_shops
 def drawn() -> Score:
     """The score of the loss in the design."""
     (loss,) = losses.fold(corner_shops.happened())
-    found = score.of(loss, ["till"])
+    found = timeline.of(loss, ["till"])
     assert found is not None
     return found
 
@@ -16,19 +16,19 @@ def drawn() -> Score:
 def test_a_score_tells_each_step_at_its_second() -> None:
     """A tenth of the width is more than a second."""
     found = drawn()
-    assert [(each.second, each.title) for each in found.moments] == [
-        (0.0, "till-2 is heard for the last time."),
+    assert [(each.second, each.title) for each in found.steps] == [
+        (0.0, "till-2 is last seen."),
         (0.9, "6 neighbours agree: it is dead."),
         (1.6, "prices.7 answers on till-3."),
         (8.1, "queue.7 answers on till-1."),
     ]
-    assert [each.place for each in found.moments] == [16.67, 24.17, 30.0, 84.17]
+    assert [each.place for each in found.steps] == [16.67, 24.17, 30.0, 84.17]
 
 
 def test_every_device_has_its_stave() -> None:
     """The lost one first, then who took its work, then everybody else."""
     found = drawn()
-    assert [(each.name, each.lanes) for each in found.staves] == [
+    assert [(each.name, each.lanes) for each in found.tracks] == [
         ("till-2", 3),
         ("till-3", 1),
         ("till-1", 1),
@@ -46,15 +46,15 @@ def test_what_cannot_move_is_down_until_the_device_is_back() -> None:
 def test_without_seconds_there_is_no_score() -> None:
     """Devices of older releases tell none, and nothing is guessed."""
     loss = Loss(peer="n1", site="home", at=1.0, dead_after=0.0, reason="")
-    assert score.of(loss, ["web"]) is None
+    assert timeline.of(loss, ["web"]) is None
 
 
 def test_what_does_not_answer_yet_is_not_green() -> None:
     """Its new device may have taken it over in vain."""
     loss = Loss(peer="n1", site="home", at=1.0, dead_after=1.0, reason="")
     loss.moves["web/web.1"] = Move(slot="web/web.1", node="n2", taken_after=1.0)
-    before, after = score.of(loss, []).bars
-    assert (before.kind, after.kind) == ("part", "own")
+    before, after = timeline.of(loss, []).bars
+    assert (before.kind, after.kind) == ("movable", "fixed")
 
 
 def test_a_slow_takeover_fits() -> None:
@@ -63,6 +63,6 @@ def test_a_slow_takeover_fits() -> None:
     loss.moves["web/web.1"] = Move(
         slot="web/web.1", node="n2", taken_after=1.0, served_after=50.0
     )
-    found = score.of(loss, [])
+    found = timeline.of(loss, [])
     assert found.until == 60.0
-    assert max(each.place for each in found.moments) < 100
+    assert max(each.place for each in found.steps) < 100

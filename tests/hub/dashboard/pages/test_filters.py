@@ -2,34 +2,37 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from hub.dashboard.pages import asked
-from hub.dashboard.pages.asked import ROWS, Asked
+from hub.dashboard.pages import filters
+from hub.dashboard.pages.filters import ROWS, Asked
 
 
 def test_an_address_says_all_that_is_asked_for() -> None:
     """So a view can be sent to a colleague."""
-    found = asked.parse("q=Store-7+till&state=down&state=look&view=list&page=3")
+    found = filters.parse("q=Store-7+till&state=down&state=warning&view=list&page=3")
     assert found.words == ("store-7", "till")
-    assert (found.signs, found.is_list, found.page) == (("down", "look"), True, 3)
-    assert found.address(3) == "?q=Store-7+till&state=down&state=look&view=list&page=3"
+    assert (found.badges, found.is_list, found.page) == (("down", "warning"), True, 3)
+    assert (
+        found.query_string(3)
+        == "?q=Store-7+till&state=down&state=warning&view=list&page=3"
+    )
 
 
 @pytest.mark.parametrize("query", ["page=0", "page=-1", "page=x", "page=²", "&" * 99])
 def test_what_makes_no_sense_is_passed_over(query: str) -> None:
     """The page is there all the same."""
-    assert asked.parse(query) == Asked()
+    assert filters.parse(query) == Asked()
 
 
 @given(st.text("q=&page+%;state:view 0129²xÄ", max_size=60))
 def test_any_address_is_answered(query: str) -> None:
     """People type, and strangers try."""
-    found = asked.parse(query)
-    assert asked.parse(found.address(found.page).removeprefix("?")) == found
+    found = filters.parse(query)
+    assert filters.parse(found.query_string(found.page).removeprefix("?")) == found
 
 
 def test_a_row_is_found_by_every_word_and_any_state() -> None:
     """As people expect of a search with filters."""
-    some = Asked(text="store-7 till", signs=("down", "look"))
+    some = Asked(text="store-7 till", badges=("down", "warning"))
     assert some.finds("store-7-till-2", "down")
     assert not some.finds("store-7-gate", "down")
     assert not some.finds("store-7-till-2", "ok")

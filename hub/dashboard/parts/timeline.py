@@ -1,0 +1,218 @@
+"""The failover timeline: which device ran which replica, second by second, as SVG.
+
+Each device is a track and each replica a bar on it. Horizontal positions are
+percentages, so the timeline fills the screen's width; vertical positions are pixels.
+"""
+
+from collections.abc import Iterator, Sequence
+from math import ceil
+
+from msgspec import Struct
+
+from edge.legible import counted, few
+from edge.names import replica_of
+from hub.dashboard.parts.settled import spelled
+from hub.dashboard.seen.devices import shortened
+from hub.dashboard.seen.losses import Loss, Move
+
+BEFORE, AFTER = 2.0, 10.0
+"""Seconds shown before the failure, and the minimum shown after it."""
+LANE, BAR, PAD = 24, 18, 7
+"""Pixels: a lane, the bar in it, and the space above a track's first bar."""
+ROOM = 20.0
+"""Percentage of the width that a short label needs."""
+MOVES_MAX = 4
+"""The most moved replicas that one timeline shows."""
+
+
+class Bar(Struct, frozen=True, kw_only=True):
+    """The period during which a replica ran on a device."""
+
+    text: str
+    kind: str
+    y: int
+    begins: float
+    """A percentage of the timeline's width, like ``width``."""
+    width: float
+    since: float | None = None
+    """Its start in seconds after the failure; None if it started before."""
+
+
+class Gap(Struct, frozen=True, kw_only=True):
+    """A replica's downtime, and the connector to the device that took it over."""
+
+    y: int
+    text: str
+    ends: float
+    hop_to: int | None = None
+    since: float = 0.0
+
+
+class Stave(Struct, frozen=True, kw_only=True):
+    """A device's track; ``lanes`` is the number of replicas on it."""
+
+    name: str
+    href: str
+    lanes: int
+    bottom: float
+
+
+class Instant(Struct, frozen=True, kw_only=True):
+    """A numbered step of the failover, described below the timeline."""
+
+    second: float
+    place: float
+    title: str
+    text: str
+
+
+class Score(Struct, frozen=True, kw_only=True):
+    """All elements of the failover timeline."""
+
+    loss: Loss
+    name: str
+    until: float
+    """Seconds after the failure at which the timeline ends."""
+    failure_x: float
+    height: int
+    tracks: Sequence[Stave]
+    bars: Sequence[Bar]
+    gaps: Sequence[Gap]
+    steps: Sequence[Instant]
+
+
+def of(loss: Loss, bound: Sequence[str]) -> Score | None:
+    """Return a failure's timeline, or None if its timings were not reported.
+
+    ``bound`` are the replicas that are bound to the failed device and cannot move.
+    """
+    moves = sorted(loss.moves.values(), key=lambda each: each.served_after or 1e9)
+    moves = [each for each in moves if each.taken_after][:MOVES_MAX]
+    if not loss.dead_after or not (moves or bound):
+        return None
+    last = max([loss.dead_after, *(e.served_after or e.taken_after for e in moves)])
+    return _TimelineBuilder(
+        loss, moves, few(bound), max(AFTER, float(ceil(last * 1.2)))
+    ).drawn()
+
+
+class _TimelineBuilder:
+    """Lays out the tracks from top to bottom."""
+
+    def __init__(
+        self, loss: Loss, moves: Sequence[Move], bound: str, until: float
+    ) -> None:
+        self._loss, self._moves, self._bound, self._until = loss, moves, bound, until
+        self._y = 0
+        self._tracks: list[Stave] = []
+        self._bars: list[Bar] = []
+
+    def drawn(self) -> Score:
+        """Return the timeline: the failed device, then those that took over."""
+        site = self._loss.site
+        failure_x = self._position(0.0)
+        lanes = [replica_of(each.slot) for each in self._moves]
+        failed_y: dict[str, int] = {}
+        for text in [*lanes, *([self._bound] if self._bound else [])]:
+            failed_y[text] = self._bar(
+                text, "fixed" if text == self._bound else "movable", failure_x
+            )
+        self._end_track(self._loss.peer, len(failed_y))
+        moved_y: dict[str, int] = {}
+        for node in dict.fromkeys(each.node for each in self._moves):
+            moves = [each for each in self._moves if each.node == node]
+            for move in moves:
+                since = move.served_after or move.taken_after
+                text, kind = (
+                    replica_of(move.slot),
+                    "movable" if move.served_after else "fixed",
+                )
+                moved_y[text] = self._bar(text, kind, 100.0, since)
+            self._end_track(node, len(moves))
+        others = self._loss.by - {each.node for each in self._moves}
+        if others:
+            self._bar("nothing changed", "fixed", 100.0)
+            self._end_track("", 1, counted(len(others), "other"))
+        return Score(
+            loss=self._loss,
+            name=shortened(self._loss.peer, site),
+            until=self._until,
+            failure_x=failure_x,
+            height=self._y,
+            tracks=self._tracks,
+            bars=self._bars,
+            gaps=tuple(self._gaps(failed_y, moved_y)),
+            steps=tuple(self._steps()),
+        )
+
+    def _bar(
+        self, text: str, kind: str, ends: float, since: float | None = None
+    ) -> int:
+        """Draw a bar in the next lane and return its vertical centre."""
+        begins = 0.0 if since is None else self._position(since)
+        on_track = sum(each.y >= self._y for each in self._bars)
+        y = self._y + PAD + LANE * on_track
+        self._bars.append(
+            Bar(
+                text=text,
+                kind=kind,
+                y=y,
+                begins=begins,
+                width=ends - begins,
+                since=since,
+            )
+        )
+        return y + BAR // 2
+
+    def _end_track(self, node: str, lanes: int, name: str = "") -> None:
+        self._y += LANE * lanes + 8
+        self._tracks.append(
+            Stave(
+                name=name or shortened(node, self._loss.site),
+                href=f"/nodes/{node}" if node else "",
+                lanes=lanes,
+                bottom=self._y - 0.5,
+            )
+        )
+
+    def _gaps(self, failed_y: dict[str, int], moved_y: dict[str, int]) -> Iterator[Gap]:
+        for move in self._moves:
+            text, since = replica_of(move.slot), move.served_after
+            ends = self._position(since) if since else 100.0
+            has_room = ends - self._position(0.0) > ROOM
+            yield Gap(
+                y=failed_y[text],
+                text=(spelled(since) if since else "still down") if has_room else "",
+                ends=ends,
+                hop_to=moved_y[text] - BAR // 2 if since else None,
+                since=since,
+            )
+        if self._bound:
+            text = f"down until {shortened(self._loss.peer, self._loss.site)} is back"
+            yield Gap(y=failed_y[self._bound], text=text, ends=100.0)
+
+    def _steps(self) -> Iterator[Instant]:
+        loss = self._loss
+        name = shortened(loss.peer, loss.site)
+        yield self._step(0.0, f"{name} is last seen.", "Its replicas stop answering.")
+        agree = "neighbours agree: it is dead"
+        agree = "neighbour declares it dead" if len(loss.by) == 1 else agree
+        reason = f"{loss.reason[:1].upper()}{loss.reason[1:]}." if loss.reason else ""
+        yield self._step(loss.dead_after, f"{len(loss.by)} {agree}.", reason)
+        for move in self._moves:
+            text, where = replica_of(move.slot), shortened(move.node, loss.site)
+            if move.served_after:
+                taken = spelled(move.taken_after)
+                detail = f"Taken over after {taken}, in term {move.term}."
+                yield self._step(
+                    move.served_after, f"{text} answers on {where}.", detail
+                )
+
+    def _step(self, second: float, title: str, text: str) -> Instant:
+        return Instant(
+            second=second, place=self._position(second), title=title, text=text
+        )
+
+    def _position(self, second: float) -> float:
+        """Return the horizontal position of a time, in percent."""
+        return round(100.0 * (second + BEFORE) / (self._until + BEFORE), 2)
