@@ -160,12 +160,7 @@ def _private_post(summary: str, body: object, schema: object, *more: int) -> Obj
 NAME: Object = {"name": "name", "in": "path", "required": True, "schema": str}
 AFTER = _query("after", str, "pagination cursor: start after this name")
 PATHS: Object = {
-    "/v1/hub": {
-        "get": _public(
-            "The hub's identity, addresses and version",
-            HubWord,
-        )
-    },
+    "/v1/hub": {"get": _public("The hub's identity, addresses and version", HubWord)},
     "/v1/trust": {
         "get": _public(
             "Trust documents, oldest first",
@@ -202,11 +197,7 @@ PATHS: Object = {
     },
     "/v1/sessions": {
         "post": _posted(
-            "Answer a challenge with a session document",
-            Signed,
-            Token,
-            400,
-            403,
+            "Answer a challenge with a session document", Signed, Token, 400, 403
         )
     },
     "/v1/nodes": {
@@ -263,9 +254,7 @@ PATHS: Object = {
     "/v1/deployments/{name}": {"get": _polled("A deployment's status", Status, NAME)},
     "/v1/deployments/{name}/revisions": {
         "get": _private(
-            "A deployment's stored revisions, oldest first",
-            tuple[Revision, ...],
-            NAME,
+            "A deployment's stored revisions, oldest first", tuple[Revision, ...], NAME
         )
     },
     "/v1/deployments/{name}/revisions/{version}": {
@@ -285,10 +274,7 @@ PATHS: Object = {
         )
     },
     "/v1/vouchers": {
-        "get": _polled(
-            "Join tokens and how often they were used",
-            Vouchers,
-        )
+        "get": _polled("Join tokens and how often they were used", Vouchers)
     },
     "/v1/events": {
         "get": _private(

@@ -142,10 +142,7 @@ class Api:
             Route("/v1/deployments", guarded(self.deployments)),
             Route("/v1/deployments/{name}", guarded(self.deployment)),
             Route("/v1/deployments/{name}/revisions", guarded(self.revisions)),
-            Route(
-                "/v1/deployments/{name}/revisions/{version}",
-                guarded(self.revision),
-            ),
+            Route("/v1/deployments/{name}/revisions/{version}", guarded(self.revision)),
             Route("/v1/rollouts/{name}", guarded(self.rollout)),
             Route("/v1/neighbours", guarded(self.neighbours)),
             Route("/v1/vouchers", guarded(self.vouchers)),
@@ -329,8 +326,7 @@ class Api:
         """Return the mesh connectivity of one site or of all."""
         site = requests.text(request, "site")
         return await self._long_poll(
-            request,
-            lambda: Neighbours(neighbours=rows.neighbours(self._view(), site)),
+            request, lambda: Neighbours(neighbours=rows.neighbours(self._view(), site))
         )
 
     async def vouchers(self, request: Request) -> Response:

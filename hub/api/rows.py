@@ -35,13 +35,7 @@ from edge.api.nodes import (
 from edge.documents import schemas
 from edge.legible import few
 from edge.model import Facts, ReplicaPlace, ReplicaStatus
-from edge.names import (
-    Slot,
-    deployment_of,
-    replica_of,
-    slot_order,
-    workload_of,
-)
+from edge.names import Slot, deployment_of, replica_of, slot_order, workload_of
 from edge.placement import Placement, Unmatched, Unplaced
 from edge.placement.left_behind import LeftBehind
 from hub.api import not_taken_over
@@ -263,10 +257,7 @@ def _revisions(statuses: Iterable[ReplicaStatus]) -> dict[str, int]:
 
 
 def _on_node(
-    view: FleetView,
-    device: Standing,
-    prefix: str,
-    candidates: Mapping[str, Left],
+    view: FleetView, device: Standing, prefix: str, candidates: Mapping[str, Left]
 ) -> Iterator[ReplicaRow]:
     assignment = view.assignments.get(device.device)
     report = device.heard.report if device.heard else None

@@ -204,10 +204,7 @@ CHANNELS: Mapping[str, Channel] = {
         is_retained=True,
     ),
     "event": Channel(
-        by="device",
-        to=("hub",),
-        text="A device's events.",
-        says=DeviceEvent,
+        by="device", to=("hub",), text="A device's events.", says=DeviceEvent
     ),
     "telemetry_system": Channel(
         by="device",
