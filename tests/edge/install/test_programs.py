@@ -2,7 +2,6 @@ import subprocess
 import sys
 import tomllib
 from pathlib import Path
-from types import SimpleNamespace
 
 import pytest
 
@@ -16,11 +15,11 @@ IMPORTED = {"paho-mqtt": "paho", "pyyaml": "yaml"}
 def begin(lacking: str, extra: str) -> str:
     """Return how a program ends that lacks a package."""
 
-    def main() -> None:
+    with (
+        pytest.raises(SystemExit) as ended,
+        programs.MissingExtraHandler("edge-x", extra),
+    ):
         raise ModuleNotFoundError(name=lacking)
-
-    with pytest.raises(SystemExit) as ended:
-        programs.start("edge-x", lambda: SimpleNamespace(main=main), extra)
     return str(ended.value)
 
 
@@ -44,7 +43,8 @@ def test_a_program_names_the_extra_it_lacks(lacking, extra, wanted):
 def test_a_lab_needs_every_extra():
     """Said before anything is made; Python without its packages lacks them all."""
     assert programs.lacking(*programs.EXTRAS) == ""
-    words = "from edge.install.programs import *; print(lacking(*EXTRAS))"
+    call = f"{programs.lacking.__name__}(*{list(programs.EXTRAS)})"
+    words = f"from {programs.__name__} import *; print({call})"
     bare = [sys.executable, "-S", "-c", words]
     done = subprocess.run(bare, cwd=ROOT, capture_output=True, text=True, check=True)
     assert "click" in done.stdout
@@ -66,8 +66,8 @@ def test_the_operators_extra_is_enough_for_every_command():
 
 def test_a_missing_module_of_ours_is_a_defect():
     """Nothing that is installed from an extra would help."""
-    with pytest.raises(ModuleNotFoundError):
-        programs.start("edge-x", lambda: __import__("edge.no_such"), "cli")
+    with pytest.raises(ModuleNotFoundError), programs.MissingExtraHandler("x", "cli"):
+        __import__("edge.no_such")
 
 
 def test_every_package_of_an_extra_is_known():
@@ -80,9 +80,12 @@ def test_every_package_of_an_extra_is_known():
         assert wanted <= set(known)
 
 
-def test_the_commands_begin_here():
-    """What pip and the Debian packages install."""
+@pytest.mark.parametrize("program", ["edgectl", "edge-hub", "edge-node"])
+def test_each_entry_point_explains_missing_dependencies(program):
+    """``python -S`` has no third-party packages at all."""
     scripts = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["scripts"]
-    assert {each.partition(":")[0] for each in scripts.values()} == {
-        "edge.install.programs"
-    }
+    module, function = scripts[program].split(":")
+    bare = [sys.executable, "-S", "-c", f"from {module} import *; {function}()"]
+    done = subprocess.run(bare, cwd=ROOT, capture_output=True, text=True, check=False)
+    assert done.returncode == 1
+    assert done.stderr.startswith(f"{program}: cannot find the Python package")

@@ -51,7 +51,7 @@ def test_the_command_is_python_s_own(made):
     assert (made / "bin" / "python").readlink() == Path("/usr/bin/python3.11")
     assert (made / "bin" / "edge-node").stat().st_mode & 0o777 == 0o755
     script = (made / "bin" / "edge-node").read_text()
-    assert "from edge.install.programs import edge_node" in script
+    assert "from node.entry_point import main" in script
 
 
 def test_an_installed_edgectl_has_all_that_devices_run(tmp_path):

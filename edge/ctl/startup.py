@@ -1,0 +1,41 @@
+"""Start `edgectl` quickly: tune Python, and query the hub while modules still load."""
+
+import gc
+import sys
+from collections.abc import Sequence
+
+from edge.install import programs
+
+GC_THRESHOLD = 50_000
+"""Objects. At Python's default of 700, collection takes 1/12 of a short command."""
+THREAD_SWITCH_INTERVAL = 0.0002
+"""Seconds until the importing thread yields to the thread that queries the hub. At
+Python's default of 0.005, a deploy reaches the hub 60 ms later."""
+
+
+def run_command() -> None:
+    """Run the command in ``sys.argv`` in this process."""
+    gc.set_threshold(GC_THRESHOLD)
+    sys.setswitchinterval(THREAD_SWITCH_INTERVAL)
+    with programs.MissingExtraHandler("edgectl", "cli"):
+        _prefetch(sys.argv[1:])
+        from edge.ctl import main
+
+        main.main()
+
+
+def _prefetch(args: Sequence[str]) -> None:
+    """Send the first hub request of `deploy` or `get nodes` in the background."""
+    has_file = any(not arg.startswith("-") for arg in args[1:])
+    is_deploy = args[:1] == ["deploy"] and has_file
+    if not is_deploy and args[:2] != ["get", "nodes"]:
+        return
+    if any(arg.startswith(("--context", "--help", "-h")) for arg in args):
+        return
+    programs.import_msgspec()
+    from edge.ctl.fleet import early
+
+    if is_deploy:
+        early.begin_deploy(None)
+    else:
+        early.begin_nodes(None)

@@ -1,0 +1,11 @@
+"""Entry point of the `edge-hub` command."""
+
+from edge.install import programs
+
+
+def main() -> None:
+    """Run `edge-hub`, or explain how to install its missing dependencies."""
+    with programs.MissingExtraHandler("edge-hub", "hub"):
+        from hub import cli  # noqa: PLC0415 - this import is what may fail
+
+        cli.main()
