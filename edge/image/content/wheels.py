@@ -13,8 +13,9 @@ from importlib import metadata
 from pathlib import Path
 
 from edge.errors import ImageError
-from edge.image.content import tools
+from edge.image.content import pruning, tools
 from edge.image.content.parts import Architecture
+from edge.install.programs import OURS
 
 PLATFORMS: dict[Architecture, str] = {
     "amd64": "x86_64-manylinux_2_36",
@@ -24,8 +25,6 @@ PLATFORMS: dict[Architecture, str] = {
 PYTHON = "3.11"
 PACKAGES = f"lib/python{PYTHON}/site-packages"
 HOME = "opt/tutti"
-NOT_ON_DEVICES = ("hub/", "edge/ctl/", "edge/lab/", "edge/sim/", "edge/image/")
-OURS = ("edge", "hub", "netmesh", "node", "tutti_edge-*.dist-info")
 DATA = ".data/"
 """What a wheel has for other places than Python's packages: documentation."""
 SCRIPT = """\
@@ -55,7 +54,8 @@ def install(source: Path, lock: Path, architecture: Architecture, root: Path) ->
     target = home / PACKAGES
     target.mkdir(parents=True)
     fetch(lock, architecture, PYTHON, target)
-    add_ours(source, target, NOT_ON_DEVICES)
+    add_ours(source, target)
+    pruning.prune(target, "node")
     (home / "pyvenv.cfg").write_text(SETTINGS)
     (home / "bin").mkdir()
     (home / "bin" / "python").symlink_to(f"/usr/bin/python{PYTHON}")
@@ -96,19 +96,20 @@ def fetch(lock: Path, architecture: Architecture, python: str, target: Path) -> 
     _tidy(target)
 
 
-def add_ours(source: Path, target: Path, without: tuple[str, ...]) -> None:
-    """Put our own packages into ``target``, less what begins with one of ``without``.
+def add_ours(source: Path, target: Path) -> None:
+    """Put our own packages into ``target``.
 
     ``source`` is a clone, or the folder that edgectl is installed in.
     """
     if (source / "pyproject.toml").is_file():
         with tempfile.TemporaryDirectory() as folder:
-            unpack(build(source, Path(folder)), target, without)
+            unpack(build(source, Path(folder)), target)
         return
-    found = (path for name in OURS for path in source.glob(name))
+    patterns = (*OURS, "tutti_edge-*.dist-info")
+    found = (path for name in patterns for path in source.glob(name))
     for file in (each for path in found for each in path.rglob("*") if each.is_file()):
         name = str(file.relative_to(source))
-        if not name.startswith(without) and file.parent.name != "__pycache__":
+        if file.parent.name != "__pycache__":
             (target / name).parent.mkdir(parents=True, exist_ok=True)
             shutil.copy(file, target / name)
     _tidy(target)
@@ -149,18 +150,14 @@ def _tidy(target: Path) -> None:
         (target / "bin").rmdir()
 
 
-def unpack(wheel: Path, target: Path, without: tuple[str, ...]) -> None:
+def unpack(wheel: Path, target: Path) -> None:
     """Put what a machine uses of our wheel into ``target``.
 
     Raises:
         ImageError: it is larger than it can be.
     """
     with zipfile.ZipFile(wheel) as archive:
-        wanted = [
-            each
-            for each in archive.infolist()
-            if not each.filename.startswith(without) and DATA not in each.filename
-        ]
+        wanted = [each for each in archive.infolist() if DATA not in each.filename]
         if sum(each.file_size for each in wanted) > WHEEL_MAX:
             raise ImageError(f"cannot use {wheel}: larger than {WHEEL_MAX} bytes")
         for each in wanted:

@@ -18,7 +18,7 @@ from typing import get_args
 
 from edge import __version__
 from edge.errors import ImageError
-from edge.image.content import payload, tools, wheels
+from edge.image.content import payload, pruning, tools, wheels
 from edge.image.content.parts import Architecture
 from edge.image.package import debian, locks
 from edge.image.package.debian import EDGECTL, HUB, NODE, PYTHONS, Package
@@ -126,7 +126,10 @@ def _environment(
 
 def add_program(package: Package, ours: Path, home: Path) -> None:
     """Put in our wheel, the link to Python, and the package's command."""
-    wheels.unpack(ours, home / SITE, package.without)
+    wheels.unpack(ours, home / SITE)
+    # edgectl needs everything: it runs hubs and devices in labs, and builds images.
+    if package is not EDGECTL:
+        pruning.prune(home / SITE, package.source)
     (home / "pyvenv.cfg").write_text(SETTINGS)
     (home / "bin").mkdir()
     (home / "bin" / "python").symlink_to("/usr/bin/python3")
@@ -153,7 +156,8 @@ def add_system(package: Package, root: Path) -> None:
         path.parent.mkdir(parents=True)
         path.write_text(hook.definition(f"{package.home}/{SITE}"))
     manual = root / "usr" / "share" / "doc" / package.name
-    shutil.copytree(SOURCE / "docs", manual / "docs")
+    no_pictures = shutil.ignore_patterns("images")
+    shutil.copytree(SOURCE / "docs", manual / "docs", ignore=no_pictures)
     shutil.copy(SOURCE / "README.md", manual)
     shutil.copy(SOURCE / "LICENSE", manual / "copyright")
     changes = (SOURCE / "CHANGELOG.md").read_bytes()

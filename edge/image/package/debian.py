@@ -15,7 +15,6 @@ PYTHONS = ("3.11", "3.13")
 for each Python."""
 TOO_NEW = "3.14"
 """The first Python that our packages bring no compiled modules for."""
-NOT_TOOLS = ("edge/ctl/", "edge/lab/", "edge/sim/", "edge/image/")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -24,7 +23,6 @@ class Package:
 
     ``program`` and ``extra`` are names in pyproject.toml; ``source`` is the Python
     package whose systemd folder has its units;
-    ``without`` are the parts of ours that it never imports;
     ``depends`` are Debian's packages besides Python; ``units`` run again after an
     upgrade. ``purged`` is what `purge` removes, and the shell command before that.
     ``after_upgrade`` is a module that runs after each installation on a booted system.
@@ -35,7 +33,6 @@ class Package:
     source: str
     extra: str
     about: str
-    without: tuple[str, ...] = ()
     depends: tuple[str, ...] = ()
     units: tuple[str, ...] = ()
     purged: tuple[str, ...] = ()
@@ -54,7 +51,6 @@ NODE = Package(
     source="node",
     extra="node",
     about="runs the containers that were signed for this device",
-    without=("hub/", *NOT_TOOLS),
     depends=tuple(packages.DEVICE),
     units=("edge-guard.service", "edge-node.service"),
     purged=(
@@ -70,7 +66,6 @@ HUB = Package(
     source="hub",
     extra="hub,postgres",
     about="decides which device of a fleet runs what was signed",
-    without=("node/", *NOT_TOOLS),
     depends=tuple(packages.HUB),
     units=("edge-hub.service",),
     purged=("/var/lib/tutti-hub", "/var/lib/private/tutti-hub"),

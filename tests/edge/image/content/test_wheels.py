@@ -7,9 +7,10 @@ from pathlib import Path
 import pytest
 
 from edge.errors import ImageError
-from edge.image.content import recipe, wheels
+from edge.image.content import pruning, recipe, wheels
 
 ROOT = Path(__file__).parents[4]
+NOT_ON_DEVICES = ("hub", "edge/ctl", "edge/lab", "edge/image", "edge/manifest")
 
 
 @pytest.fixture(scope="module")
@@ -33,7 +34,7 @@ def test_what_a_device_runs_is_there(made):
 
 def test_what_only_operators_and_hubs_use_is_not(made):
     """Less to attack, less to store."""
-    for name in wheels.NOT_ON_DEVICES:
+    for name in NOT_ON_DEVICES:
         assert not (made / wheels.PACKAGES / name).exists()
 
 
@@ -59,12 +60,13 @@ def test_an_installed_edgectl_has_all_that_devices_run(tmp_path):
     installed, target = tmp_path / "site-packages", tmp_path / "target"
     with zipfile.ZipFile(wheels.build(ROOT, tmp_path)) as wheel:
         wheel.extractall(installed)
-    wheels.add_ours(installed, target, wheels.NOT_ON_DEVICES)
+    wheels.add_ours(installed, target)
+    pruning.prune(target, "node")
     assert (target / "node" / "cli.py").read_bytes() == (
         ROOT / "node" / "cli.py"
     ).read_bytes()
     assert list(target.glob("tutti_edge-*.dist-info/METADATA"))
-    assert not any((target / each).exists() for each in wheels.NOT_ON_DEVICES)
+    assert not any((target / each).exists() for each in NOT_ON_DEVICES)
     assert recipe.names(installed / "edge" / "image" / "recipes") == recipe.names(
         ROOT / "firmware-images"
     )
@@ -76,4 +78,4 @@ def test_a_wheel_that_is_too_large_is_refused(tmp_path, monkeypatch):
         archive.writestr("node/a.py", "x" * 100)
     monkeypatch.setattr(wheels, "WHEEL_MAX", 10)
     with pytest.raises(ImageError, match="larger than"):
-        wheels.unpack(tmp_path / "a.whl", tmp_path / "out", ())
+        wheels.unpack(tmp_path / "a.whl", tmp_path / "out")

@@ -4,6 +4,7 @@ import os
 import socket
 import subprocess
 import sys
+import sysconfig
 from pathlib import Path
 
 import pytest
@@ -90,6 +91,41 @@ def test_the_built_command_runs(package, wheel, tmp_path):
     with start(package, wheel, tmp_path, "--version") as command:
         assert __version__ in command.stdout.read()
     assert command.returncode == 0
+
+
+IMPORT_ALL = """\
+import importlib, pathlib, sys
+site, libraries, *public = sys.argv[1:]
+sys.path[:0] = [site, libraries]
+for path in sorted(pathlib.Path(site).rglob("*.py")):
+    if path.with_name("__init__.py").exists() and path.stem != "__main__":
+        parts = path.relative_to(site).with_suffix("").parts
+        importlib.import_module(".".join(parts).removesuffix(".__init__"))
+for name in public:
+    importlib.import_module(f"edge.{name}")
+"""
+PUBLIC = (
+    *("documents", "envelope", "errors", "joinfile", "model", "names", "placement"),
+    *("sealing", "staging.shapes", "tls", "topics", "trust"),
+)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("package", [NODE, HUB, EDGECTL], ids=lambda each: each.name)
+def test_a_package_can_import_its_modules_and_the_public_ones(package, wheel, tmp_path):
+    """``-IS`` hides this checkout, which would supply a module that was left out."""
+    build.add_program(package, wheel, tmp_path)
+    paths = (tmp_path / build.SITE, sysconfig.get_path("purelib"))
+    subprocess.run(
+        [sys.executable, "-IS", "-c", IMPORT_ALL, *paths, *PUBLIC], check=True
+    )
+
+
+def test_the_manual_has_no_pictures(installed):
+    package, root = installed
+    manual = root / "usr" / "share" / "doc" / package.name / "docs"
+    assert list(manual.rglob("*.md"))
+    assert not list(manual.rglob("*.png"))
 
 
 @pytest.mark.slow

@@ -1,0 +1,73 @@
+"""Remove the Tutti modules that a program never imports from a package or image.
+
+A program keeps all of its own top-level package (`node` or `hub`), which covers the
+modules that units and hooks start, migrations and templates. From the other packages
+it keeps what that code imports, directly or indirectly.
+"""
+
+import ast
+import re
+import shutil
+from collections.abc import Iterator
+from pathlib import Path
+
+from edge.install.programs import OURS
+
+MODULE_NAME = re.compile(rf"({'|'.join(OURS)})(\.\w+)+")
+"""A dotted name in a string, as passed to ``python -m`` or `import_module`."""
+PUBLIC = ("joinfile.py", "staging/*.py")
+"""Public modules in `edge` (docs/compatibility.md) that are kept even if unused.
+`edge.manifest` is not among them: it needs tomli, which only edgectl's package has."""
+
+
+def prune(site: Path, package: str) -> None:
+    """Delete the unused modules from ``site``, a site-packages directory.
+
+    A data file is kept if the Python package around it is kept.
+    """
+    used = _used_modules(site, package)
+    for name in OURS:
+        for path in sorted((site / name).rglob("*.py")):
+            if path in used or not path.exists():
+                continue
+            if path.name == "__init__.py":
+                shutil.rmtree(path.parent)
+            else:
+                path.unlink()
+
+
+def _used_modules(site: Path, package: str) -> set[Path]:
+    used: set[Path] = set()
+    pending = list((site / package).rglob("*.py"))
+    pending += [path for pattern in PUBLIC for path in (site / "edge").glob(pattern)]
+    while pending:
+        if (path := pending.pop()) not in used:
+            used.add(path)
+            for name in _referenced_names(site, path):
+                pending += _module_files(site, name)
+    return used
+
+
+def _referenced_names(site: Path, path: Path) -> Iterator[str]:
+    """Yield all imports, also in functions, and strings that name a module."""
+    for node in ast.walk(ast.parse(path.read_bytes())):
+        match node:
+            case ast.Import(names=names):
+                yield from (alias.name for alias in names)
+            case ast.ImportFrom(module=module, names=names):
+                yield from (f"{module}.{alias.name}" for alias in names)
+            case ast.Constant(value=str(text)) if MODULE_NAME.fullmatch(text):
+                stem = site.joinpath(*text.split("."))
+                if stem.is_dir() or stem.with_suffix(".py").is_file():
+                    yield text
+
+
+def _module_files(site: Path, name: str) -> list[Path]:
+    """Return the files that importing ``name`` runs: the module and its packages."""
+    parts = name.split(".")
+    if parts[0] not in OURS:
+        return []
+    stems = [site.joinpath(*parts[: count + 1]) for count in range(len(parts))]
+    files = [stem / "__init__.py" for stem in stems]
+    files += [stem.with_suffix(".py") for stem in stems]
+    return [file for file in files if file.is_file()]
