@@ -7,7 +7,8 @@ Source: OCI image specification 1.0.
 import gzip
 import hashlib
 import tarfile
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from pathlib import Path
 
 import msgspec
@@ -33,6 +34,11 @@ class Layer(Struct, frozen=True, kw_only=True):
     content: str
     """The digest before it was compressed."""
 
+    @property
+    def size(self) -> int:
+        """Return the compressed size in bytes."""
+        return self.path.stat().st_size
+
     def __iter__(self) -> Iterator[bytes]:
         """Yield its bytes, each time from the start."""
         with self.path.open("rb") as file:
@@ -44,8 +50,7 @@ def pack(files: Mapping[str, Path], path: Path) -> Layer:
     """Write a layer to ``path``; ``files`` says for each name in it what is there."""
     try:
         with (
-            path.open("wb") as file,
-            gzip.GzipFile("", "wb", LEVEL, file, mtime=0) as packed,
+            open_layer(path) as packed,
             tarfile.open(fileobj=packed, mode="w") as archive,
         ):
             for folder in sorted({up for e in files for up in Path(e).parents[:-1]}):
@@ -57,11 +62,23 @@ def pack(files: Mapping[str, Path], path: Path) -> Layer:
                 entry.size, entry.mode = source.stat().st_size, MODE
                 with source.open("rb") as read:
                     archive.addfile(entry, read)
-        with path.open("rb") as outer, gzip.open(path) as inner:
-            digest = hashlib.file_digest(outer, "sha256").hexdigest()
-            content = hashlib.file_digest(inner, "sha256").hexdigest()
+        return read_layer(path)
     except OSError as error:
         raise ImageError(f"cannot make an image in {path.parent}: {error}") from error
+
+
+@contextmanager
+def open_layer(path: Path) -> Iterator[gzip.GzipFile]:
+    """Open a layer for writing. Its gzip header has no file name and no time."""
+    with path.open("wb") as file, gzip.GzipFile("", "wb", LEVEL, file, 0) as packed:
+        yield packed
+
+
+def read_layer(path: Path) -> Layer:
+    """Compute the digests of the layer in ``path``."""
+    with path.open("rb") as outer, gzip.open(path) as inner:
+        digest = hashlib.file_digest(outer, "sha256").hexdigest()
+        content = hashlib.file_digest(inner, "sha256").hexdigest()
     return Layer(path=path, digest=f"sha256:{digest}", content=f"sha256:{content}")
 
 
@@ -73,22 +90,29 @@ def push(
     entries = []
     for architecture, layer in sorted(layers.items()):
         platform = {"architecture": architecture, "os": "linux"}
-        root = {"type": "layers", "diff_ids": [layer.content]}
         start = {"Entrypoint": [program]} if program else {}
-        config = msgspec.json.encode({**platform, "config": start, "rootfs": root})
-        size = layer.path.stat().st_size
-        registry.put_blob(repository, layer.digest, layer, size)
-        registry.put_blob(repository, _digest(config), config, len(config))
-        made = _document(
-            MANIFEST_TYPES[0],
-            config=_entry(CONFIG, config),
-            layers=[{"mediaType": LAYER, "size": size, "digest": layer.digest}],
-        )
-        registry.put_manifest(repository, _digest(made.body), made)
+        made = push_blobs(registry, repository, [layer], {**platform, "config": start})
+        registry.put_manifest(repository, sha256_digest(made.body), made)
         entries.append(_entry(made.media_type, made.body) | {"platform": platform})
     index = _document(INDEX_TYPES[0], manifests=entries)
     registry.put_manifest(repository, name.tag, index)
-    return _digest(index.body)
+    return sha256_digest(index.body)
+
+
+def push_blobs(
+    registry: Client,
+    repository: str,
+    layers: Sequence[Layer],
+    config: Mapping[str, object],
+) -> RawManifest:
+    """Upload an image's layers (lowest first) and config; return its manifest."""
+    rootfs = {"type": "layers", "diff_ids": [layer.content for layer in layers]}
+    body = msgspec.json.encode({**config, "rootfs": rootfs})
+    for layer in layers:
+        registry.put_blob(repository, layer.digest, layer, layer.size)
+    registry.put_blob(repository, sha256_digest(body), body, len(body))
+    entries = [{"mediaType": LAYER, "size": e.size, "digest": e.digest} for e in layers]
+    return _document(MANIFEST_TYPES[0], config=_entry(CONFIG, body), layers=entries)
 
 
 def _document(kind: str, **said: object) -> RawManifest:
@@ -97,8 +121,8 @@ def _document(kind: str, **said: object) -> RawManifest:
 
 
 def _entry(kind: str, body: bytes) -> dict[str, object]:
-    return {"mediaType": kind, "size": len(body), "digest": _digest(body)}
+    return {"mediaType": kind, "size": len(body), "digest": sha256_digest(body)}
 
 
-def _digest(body: bytes) -> str:
+def sha256_digest(body: bytes) -> str:
     return f"sha256:{hashlib.sha256(body).hexdigest()}"
