@@ -11,8 +11,8 @@ from tempfile import TemporaryDirectory
 
 from edge import files
 from edge.errors import ImageError
-from edge.image.content import debian, emulation
-from edge.image.content.parts import Parts, Wishes
+from edge.image.content import debian, tools
+from edge.image.content.parts import Architecture, Parts, Wishes
 from edge.image.content.recipe import Recipe
 from edge.image.layout import packing
 from edge.image.layout.assemble import Report, assemble
@@ -23,6 +23,12 @@ STAGED, ASSEMBLED = 0.85, 0.9
 WORK = "/var/tmp"  # noqa: S108 - a folder of random name is made in it
 """Where work is done unless TMPDIR says otherwise: too much of it for a tmpfs."""
 PACKAGES, BILL, CHECKSUM = ".packages", ".spdx.json", ".sha256"
+MEND = (
+    "install the Debian packages qemu-user-static and arch-test; "
+    "where systemd is not running, then also, as root: "
+    "mount -t binfmt_misc binfmt_misc /proc/sys/fs/binfmt_misc && "
+    "/usr/lib/systemd/systemd-binfmt"
+)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -44,7 +50,7 @@ def build(
         ImageError: a program is missing or failed; nothing is left of the work.
     """
     check(output)
-    emulation.check(of.architecture)
+    check_emulation(of.architecture)
     with workshop() as folder:
         (folder / "stage").mkdir()
         parts = debian.stage(of, wishes, folder / "stage", between(report, 0.0, STAGED))
@@ -61,6 +67,25 @@ def check(output: Path) -> None:
         raise ImageError(f"cannot write {output}: name a file in a folder that exists")
     if not os.access(output.parent, os.W_OK):
         raise ImageError(f"cannot write {output}: its folder is not ours to write")
+
+
+def check_emulation(architecture: Architecture) -> None:
+    """Fail early if this machine cannot run programs of ``architecture``.
+
+    Debian packages run their own programs during installation. For another
+    architecture, the kernel passes them to qemu-user through binfmt_misc.
+
+    Raises:
+        ImageError: programs of ``architecture`` cannot run here.
+    """
+    ours = tools.call("dpkg", "--print-architecture").decode().strip()
+    if ours == architecture:
+        return
+    try:
+        tools.call("arch-test", architecture)
+    except ImageError as error:
+        problem = f"cannot build for {architecture} on this {ours} machine: {MEND}"
+        raise ImageError(problem) from error
 
 
 def finish(parts: Parts, card: Card, output: Path, report: Report) -> Built:

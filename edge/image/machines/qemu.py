@@ -4,13 +4,13 @@ Packages are unpacked and never run, so any machine builds it for any other. Onl
 the programs load is taken: a quarter of what the packages bring.
 """
 
+import struct
 from pathlib import Path
 
 from msgspec import Struct
 
 from edge.errors import ImageError
 from edge.image.content import tools
-from edge.image.machines import elf
 
 SUITE = "bookworm"
 SCRIPTS = Path(__file__).parent / "scripts"
@@ -18,6 +18,11 @@ START = "/tutti/start"
 PACKAGES = ("busybox-static", "qemu-utils", "socat")
 FILES = ("bin/busybox", "usr/bin/qemu-img", "usr/bin/socat")
 FETCH_WITHIN = 3600.0  # seconds, for 60 MB
+# From elf(5), for 64-bit little-endian files.
+MAGIC = b"\x7fELF\x02\x01"
+HEADER = struct.Struct("<40xQ12xH")  # where the sections are, and how many
+SECTION = struct.Struct("<4xI16xQQI20x")  # kind, place, size, section with its texts
+DYNAMIC, NEEDED = 6, 1
 
 
 class Processor(Struct, frozen=True, kw_only=True):
@@ -73,7 +78,7 @@ def files(architecture: str, root: Path) -> dict[str, Path]:
         name = waiting.pop()
         if name not in found:
             found[name] = _find(root, name)
-            loaded = elf.libraries(found[name].read_bytes())
+            loaded = _needed_libraries(found[name].read_bytes())
             waiting += [f"{folder}/{each}" for each in loaded]
     return found | {f"tutti/{each.name}": each for each in SCRIPTS.iterdir()}
 
@@ -82,6 +87,22 @@ def licences(root: Path) -> dict[str, Path]:
     """Return the terms of the packages in ``root``, as `files` does."""
     found = (each for each in root.glob("usr/share/doc/*/copyright") if each.is_file())
     return {str(each.relative_to(root)): each for each in found}
+
+
+def _needed_libraries(content: bytes) -> tuple[str, ...]:
+    """Return names such as ``libc.so.6``; none for what is no program."""
+    if not content.startswith(MAGIC):
+        return ()
+    start, count = HEADER.unpack_from(content)
+    sections = [*SECTION.iter_unpack(content[start : start + count * SECTION.size])]
+    places = (
+        sections[texts][1] + value
+        for kind, at, size, texts in sections
+        if kind == DYNAMIC
+        for tag, value in struct.iter_unpack("<qQ", content[at : at + size])
+        if tag == NEEDED
+    )
+    return tuple(content[at : content.index(0, at)].decode() for at in places)
 
 
 def _find(root: Path, name: str) -> Path:

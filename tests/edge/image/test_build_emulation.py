@@ -5,7 +5,8 @@ from pathlib import Path
 import pytest
 
 from edge.errors import ImageError
-from edge.image.content import emulation, tools
+from edge.image import build
+from edge.image.content import tools
 
 
 def machine(
@@ -24,7 +25,7 @@ def test_its_own_architecture_needs_nothing(
 ) -> None:
     """Most people build for a machine like theirs."""
     machine(tmp_path, monkeypatch, runs_others=False)
-    emulation.check("amd64")
+    build.check_emulation("amd64")
 
 
 def test_another_s_programs_run_by_emulation(
@@ -32,7 +33,7 @@ def test_another_s_programs_run_by_emulation(
 ) -> None:
     """Where arch-test says so: it has tried."""
     machine(tmp_path, monkeypatch, runs_others=True)
-    emulation.check("arm64")
+    build.check_emulation("arm64")
 
 
 def test_without_emulation_the_way_there_is_named(
@@ -41,7 +42,7 @@ def test_without_emulation_the_way_there_is_named(
     """Packages, and what systemd would have done."""
     machine(tmp_path, monkeypatch, runs_others=False)
     with pytest.raises(ImageError, match="arm64 on this amd64 machine: install the"):
-        emulation.check("arm64")
+        build.check_emulation("arm64")
 
 
 def test_without_arch_test_it_is_the_same(
@@ -51,4 +52,4 @@ def test_without_arch_test_it_is_the_same(
     machine(tmp_path, monkeypatch, runs_others=True)
     (tmp_path / "arch-test").unlink()
     with pytest.raises(ImageError, match="arch-test"):
-        emulation.check("arm64")
+        build.check_emulation("arm64")
