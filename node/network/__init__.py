@@ -1,1 +1,10 @@
-"""Open this to change which traffic of containers passes, and which names they know."""
+"""Container networking on a device: nftables rules, DNS and WireGuard tunnels.
+
+* Load balancing, port publishing (ingress) and network policy: `nft_table`,
+  `table.nft`, `firewall` and `backends`.
+* Service discovery through /etc/hosts and DNS: `dns`.
+* The overlay network between devices: `overlay`, `peers` and `wireguard`; between
+  sites: `gateways`.
+* `manager` keeps all of these up to date. The veth pairs of containers are created in
+  `node.containers.network`.
+"""

@@ -1,9 +1,9 @@
-"""The other devices of a site, as connections need them: tunnels, and who runs what.
+"""Service discovery across a site: tunnel peers and the replicas they run.
 
-A device says under which of its addresses a container of it answers (`said`), signed as
-all it says over the mesh. That counts only for who holds the slot, by the hub's plan or
-by what the site settled since: whoever has a stolen device cannot draw the callers of a
-service to it.
+Each device gossips the addresses of its containers (`encode_endpoints`), signed like
+all mesh messages. An announcement counts only if its sender owns the replica slot,
+according to the site plan or a later failover. A stolen device therefore cannot attract
+the traffic of a service.
 """
 
 from collections import Counter
@@ -21,15 +21,16 @@ from netmesh.view import View
 from node.containers.network import cable
 
 MARK = "="
-"""Before the slot in the key of what a device says: a slot alone is a claim to it."""
+"""Prefix of the gossip key for a slot's endpoints. The bare slot is an ownership claim.
+"""
 Workload = tuple[str, str]
-"""Its deployment and its name."""
+"""Deployment name and workload name."""
 LanNames = Mapping[str, tuple[tuple[str, ...], tuple[str, ...]]]
-"""Name → addresses, and ports as DNS spells them."""
+"""DNS name → addresses, and SRV labels of its ports such as ``_80._tcp``."""
 COPIES_MAX = 8
-"""Containers of one replica that are told of: two, unless a stop takes long."""
+"""Containers announced per replica. There are at most two unless a stop is slow."""
 DEVICE = b"\1"
-"""The place of a device itself, which no container has."""
+"""Last address octet of the device itself. No container has it."""
 SERVING = frozenset({"alive", "suspect"})
 
 
@@ -41,143 +42,150 @@ class TunnelEnd(Struct, frozen=True, kw_only=True):
     key: str
     """WireGuard's public key, base64url."""
     address: str = ""
-    """Where it was heard last, "" where only it can begin."""
+    """Its last known address, or "" if the peer has to initiate the tunnel."""
     port: int = 0
-    """Of the relay between us, 0 where there is none."""
+    """Port of the UDP relay between the two devices, or 0 without a relay."""
     services: tuple[str, ...] = ()
-    """Addresses of services that it leads to."""
+    """Addresses of the services that are routed through this peer."""
 
 
 class Remote(Struct, frozen=True, kw_only=True):
-    """A replica on another device that takes connections, or still answers some."""
+    """A replica on another device that accepts connections or is draining them."""
 
     deployment: str
     workload: str
     address: str = ""
-    """"" where it takes no new ones."""
+    """Empty if it accepts no new connections."""
     others: tuple[str, ...] = ()
-    """Addresses of copies that only answer what was asked before."""
+    """Addresses of containers that only finish existing connections."""
     function: str = ""
-    """Where its device takes POSTs for it: ``240.0.5.1 . 4711``."""
+    """Where its device accepts POSTs for the function, such as ``240.0.5.1 . 4711``."""
 
 
 def said(address: str, others: Iterable[str] = ()) -> bytes:
-    """Return what is announced of a replica here, by addresses of our own.
+    """Encode the container addresses of a local replica for gossip.
 
-    ``address`` takes connections, "" for none; ``others`` are those that took some.
+    ``address`` accepts new connections ("" for none); ``draining`` only finish old
+    ones.
     """
     return bytes([cable.place(address), *sorted(map(cable.place, others))])
 
 
 def said_of_function(port: int) -> bytes:
-    """Return what stands before that where this device listens for a function."""
+    """Encode the announcement prefix for the port of a function listener."""
     return DEVICE + port.to_bytes(2)
 
 
 def of_containers(body: bytes) -> bytes:
-    """Return what an announcement says of containers."""
+    """Return the part of an announcement that lists containers."""
     return body[len(said_of_function(0)) :] if body.startswith(DEVICE) else body
 
 
 def numbers(plan: Plan | None) -> dict[str, int]:
-    """Return the number of each device; one that two were given belongs to nobody."""
+    """Return each device's subnet number. A number assigned twice is ignored."""
     members = plan.members if plan else ()
-    holders = Counter(each.number for each in members)
+    counts = Counter(each.number for each in members)
     return {
         each.device: each.number
         for each in members
-        if each.number and holders[each.number] == 1
+        if each.number and counts[each.number] == 1
     }
 
 
 def subnet(number: int) -> str:
-    """Return how addresses of a device begin for its neighbours: ``240.0.5.``."""
+    """Return the prefix of a device's overlay addresses, such as ``240.0.5.``."""
     return f"240.{number >> 8}.{number & 255}."
 
 
 def links(
     ledger: Ledger,
-    given: Mapping[str, int],
+    numbers: Mapping[str, int],
     view: View,
-    behind: Mapping[str, tuple[str, ...]],
+    routed_services: Mapping[str, tuple[str, ...]],
 ) -> tuple[TunnelEnd, ...]:
-    """Return the devices of the site that we may have a tunnel with.
+    """Return the devices of this site that may have a tunnel to this one.
 
-    ``behind`` are the services of other sites that some of them lead to.
+    ``routed_services`` maps each gateway device to its services at other sites.
     """
-    found = []
-    for device, number in sorted(given.items()):
+    peers = []
+    for device, number in sorted(numbers.items()):
         member = ledger.members.get(device)
         if member is None or device == ledger.me or ledger.is_revoked(device):
             continue
         peer = view.peers.get(device)
         address = peer.address[0] if peer and peer.address else ""
         key = member.member.keys.wireguard
-        found.append(
+        peers.append(
             TunnelEnd(
                 device=device,
                 number=number,
                 key=key,
                 address=address,
-                services=behind.get(device, ()),
+                services=routed_services.get(device, ()),
             )
         )
-    return tuple(found)
+    return tuple(peers)
 
 
 def remotes(
-    given: Mapping[str, int], view: View, holder: Callable[[str], str]
+    numbers: Mapping[str, int], view: View, slot_owner: Callable[[str], str]
 ) -> tuple[Remote, ...]:
-    """Return the containers of others that may be called; ``holder`` has each slot.
+    """Return the replicas that other devices have announced.
 
-    Who has it no more may answer what it was asked before, and is asked nothing new.
+    A device that no longer owns a slot finishes its connections but gets no new ones.
     """
     return tuple(
-        found
-        for device, rumours in sorted(view.rumours.items())
-        if device in given and _is_there(view, device)
-        for key, body in sorted(rumours.items())
+        replica
+        for device, entries in sorted(view.rumours.items())
+        if device in numbers and _is_online(view, device)
+        for key, body in sorted(entries.items())
         if key.startswith(MARK)
         for slot in [key.removeprefix(MARK)]
-        if (found := _remote(given[device], slot, body, holder(slot) == device))
+        if (
+            replica := _decode_replica(
+                numbers[device], slot, body, slot_owner(slot) == device
+            )
+        )
     )
 
 
-def _is_there(view: View, device: str) -> bool:
+def _is_online(view: View, device: str) -> bool:
     peer = view.peers.get(device)
     return peer is not None and peer.state in SERVING
 
 
-def _remote(number: int, slot: str, body: bytes, is_holder: bool) -> Remote | None:
+def _decode_replica(
+    number: int, slot: str, body: bytes, is_owner: bool
+) -> Remote | None:
     parts = SLOT.fullmatch(slot)
     port = int.from_bytes(body[1:3]) if body.startswith(DEVICE) else 0
     body = of_containers(body)
-    places = [each for each in body if each]
-    is_told = (places or port) and len(body) <= COPIES_MAX and all(body[1:])
-    if parts is None or not is_told:
+    octets = [each for each in body if each]
+    is_valid = (octets or port) and len(body) <= COPIES_MAX and all(body[1:])
+    if parts is None or not is_valid:
         return None
-    if not all(cable.FIRST <= each <= cable.LAST for each in places):
+    if not all(cable.FIRST <= each <= cable.LAST for each in octets):
         return None
-    addresses = [f"{subnet(number)}{place}" if place else "" for place in body or b"\0"]
-    first, *others = addresses if is_holder else ("", *filter(None, addresses))
+    addresses = [f"{subnet(number)}{octet}" if octet else "" for octet in body or b"\0"]
+    first, *others = addresses if is_owner else ("", *filter(None, addresses))
     device = f"{subnet(number)}1"
     return Remote(
         deployment=parts["deployment"],
         workload=parts["workload"],
         address=first,
         others=(*others, device) if port else tuple(others),
-        function=f"{device} . {port}" if port and is_holder else "",
+        function=f"{device} . {port}" if port and is_owner else "",
     )
 
 
 def shared(ledger: Ledger, device: str) -> dict[Workload, tuple[Port, ...]]:
-    """Return the site-wide ports that a device answers on, by their workload.
+    """Return the site-wide ingress ports that a device serves, by workload.
 
     A scope's ports stay on the devices that have its labels. Deployments without a
-    scope come first: where two ask for the same port, the first one gets it.
+    scope come first: if two ask for the same port, the first one gets it.
     """
-    word = ledger.word_on(device)
-    labels = word.labels if word else {}
+    approval = ledger.word_on(device)
+    labels = approval.labels if approval else {}
     ordered = sorted(ledger.deployments.values(), key=lambda e: (bool(e.scope), e.name))
     return {
         (deployment.name, workload.name): workload.ports
@@ -194,10 +202,10 @@ def shared(ledger: Ledger, device: str) -> dict[Workload, tuple[Port, ...]]:
 
 
 def lan_names(ledger: Ledger, view: View) -> LanNames:
-    """Return what the LAN may ask for: name → addresses, and SRV records of its ports.
+    """Return the DNS records for the LAN, if an operator has enabled them.
 
-    That is what the whole site answers on, so each online device that has the port will
-    do. Only where an operator wants it.
+    They cover the site-wide ports, so each name resolves to every online device that
+    serves the port.
     """
     site = ledger.site_of(ledger.me)
     settings = ledger.newest(SiteSettings).get(site)
@@ -205,7 +213,7 @@ def lan_names(ledger: Ledger, view: View) -> LanNames:
         return {}
     records: dict[str, tuple[tuple[str, ...], tuple[str, ...]]] = {}
     for member in ledger.plan.members:
-        is_online = member.device == ledger.me or _is_there(view, member.device)
+        is_online = member.device == ledger.me or _is_online(view, member.device)
         if not (member.address and is_online):
             continue
         for (deployment, workload), ports in shared(ledger, member.device).items():
@@ -219,22 +227,22 @@ def lan_names(ledger: Ledger, view: View) -> LanNames:
 def entrances(
     served: Mapping[Workload, Collection[Serve]],
     shared: Mapping[Workload, Collection[Port]],
-    here: Collection[Workload],
+    local: Collection[Workload],
 ) -> dict[Workload, tuple[Serve, ...]]:
-    """Return on which of their ports containers here are reached by neighbours."""
+    """Return the ports on which other devices may reach local containers."""
     published = {
-        own: {Serve(port=e.container, protocol=e.protocol) for e in several}
-        for own, several in shared.items()
-        if own in here
+        key: {Serve(port=e.container, protocol=e.protocol) for e in ports}
+        for key, ports in shared.items()
+        if key in local
     }
     return {
-        own: tuple(sorted({*served.get(own, ()), *published.get(own, ())}, key=str))
-        for own in served.keys() | published.keys()
+        key: tuple(sorted({*served.get(key, ()), *published.get(key, ())}, key=str))
+        for key in served.keys() | published.keys()
     }
 
 
 def functions(deployments: Mapping[str, Deployment]) -> dict[Workload, int]:
-    """Return the port of each function that is called by its name."""
+    """Return the HTTP port of each function that is called by name."""
     return {
         (name, each.name): function_port(each)
         for name, deployment in deployments.items()
@@ -246,9 +254,9 @@ def functions(deployments: Mapping[str, Deployment]) -> dict[Workload, int]:
 def without_functions(
     served: Mapping[Workload, Collection[Serve]], http: Mapping[Workload, int]
 ) -> dict[Workload, tuple[Serve, ...]]:
-    """Return the ports on which containers answer, not their device."""
-    found = {
-        own: tuple(e for e in several if (e.port, e.protocol) != (http.get(own), "tcp"))
-        for own, several in served.items()
+    """Remove the function ports, which the daemon serves instead of a container."""
+    remaining = {
+        key: tuple(e for e in ports if (e.port, e.protocol) != (http.get(key), "tcp"))
+        for key, ports in served.items()
     }
-    return {own: several for own, several in found.items() if several}
+    return {key: ports for key, ports in remaining.items() if ports}

@@ -1,22 +1,24 @@
-"""Whether the kernel has room for more connections; where not, it drops new ones."""
+"""Detect a full conntrack table, which makes the kernel drop new connections."""
 
 from pathlib import Path
 
 FOLDER = Path("/proc/sys/net/netfilter")
 FULL = 0.95
-"""Of the table: those that come in a second may fill the rest."""
+"""Usage that counts as full: one second of new connections may fill the rest."""
 
 
 def trouble(folder: Path = FOLDER) -> str:
-    """Return that the table of connections is full, "" where it is not."""
+    """Return a warning if the conntrack table is full, else ""."""
     try:
-        count, most = (
+        count, limit = (
             int((folder / f"nf_conntrack_{name}").read_text())
             for name in ("count", "max")
         )
-    except (OSError, ValueError):  # a kernel that keeps none
+    except (OSError, ValueError):  # a kernel without connection tracking
         return ""
-    if not most or count < most * FULL:
+    if not limit or count < limit * FULL:
         return ""
-    problem = f"the kernel's table of connections is full ({count} of {most})"
-    return f"{problem}: new ones are dropped; raise net.netfilter.nf_conntrack_max"
+    problem = f"the kernel's conntrack table is full ({count} of {limit})"
+    return (
+        f"{problem}: new connections are dropped; raise net.netfilter.nf_conntrack_max"
+    )

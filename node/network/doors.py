@@ -1,7 +1,8 @@
-"""Services of other sites: which device leads there, and who comes from there.
+"""Site gateways: tunnels and routes to the services of other sites.
 
-The hub's plan names them. Keys come from the devices' own documents, and what may be
-called from the manifests: so a hub that lies leads nobody to a stranger.
+The hub's site plan names the gateways. Keys come from the devices' own signed documents
+and permissions from the manifests, so a compromised hub cannot route traffic to an
+outsider.
 """
 
 from collections.abc import Mapping
@@ -17,57 +18,61 @@ from node.network.abroad import TunnelEnd
 
 
 class Ways(Struct, frozen=True, kw_only=True):
-    """What the doors of this device's site mean for it."""
+    """This device's tunnels and routes to other sites."""
 
     ends: tuple[TunnelEnd, ...] = ()
-    """Devices of other sites that this one has a tunnel with."""
+    """Devices at other sites that this device has a tunnel to."""
     behind: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
-    """Neighbour → addresses of services that it leads to."""
+    """Gateway device at this site → addresses of the services routed through it."""
     elsewhere: tuple[Service, ...] = ()
-    """What answers at other sites."""
+    """Services that run at other sites."""
     welcome: tuple[tuple[str, Service], ...] = ()
-    """A device of another site, by its address, and what it may call here."""
+    """Pairs of a remote gateway's address and a local service that it may call."""
 
 
 def of(ledger: Ledger) -> Ways:
-    """Return the ways that the newest plan names."""
+    """Return tunnels and routes to other sites, from the site plan."""
     if ledger.plan is None or not ledger.plan.doors:
         return Ways()
-    known = {each.name: each for each in policy.services(ledger.deployments)}
-    taken: set[str] = set()
-    ends, behind = [], dict[str, tuple[str, ...]]()
-    elsewhere, welcome = [], []
-    for door in ledger.plan.doors:
-        # Each has one way: a tunnel takes an address that another one has.
-        there = [known[e] for e in door.services if e in known and e not in taken]
-        taken.update(each.name for each in there)
-        elsewhere += there
-        addresses = tuple(each.address for each in there)
-        member = ledger.members.get(door.device)
-        if door.by != ledger.me:
-            behind[door.by] = (*behind.get(door.by, ()), *addresses)
-        elif member is not None and not ledger.is_revoked(door.device):
-            ends.append(
+    services = {each.name: each for each in policy.services(ledger.deployments)}
+    routed: set[str] = set()
+    tunnels, via = [], dict[str, tuple[str, ...]]()
+    remote, inbound = [], []
+    for gateway in ledger.plan.doors:
+        # One route per service: WireGuard assigns an address to only one peer.
+        reachable = [
+            services[e] for e in gateway.services if e in services and e not in routed
+        ]
+        routed.update(each.name for each in reachable)
+        remote += reachable
+        addresses = tuple(each.address for each in reachable)
+        member = ledger.members.get(gateway.device)
+        if gateway.by != ledger.me:
+            via[gateway.by] = (*via.get(gateway.by, ()), *addresses)
+        elif member is not None and not ledger.is_revoked(gateway.device):
+            tunnels.append(
                 TunnelEnd(
-                    device=door.device,
-                    number=door.number,
+                    device=gateway.device,
+                    number=gateway.number,
                     key=member.member.keys.wireguard,
-                    address=door.relay or _relay(ledger),
-                    port=door.port,
+                    address=gateway.relay or _relay_host(ledger),
+                    port=gateway.port,
                     services=addresses,
                 )
             )
-            far = f"{abroad.subnet(door.number)}1"
-            welcome += [(far, known[name]) for name in door.welcome if name in known]
+            source = f"{abroad.subnet(gateway.number)}1"
+            inbound += [
+                (source, services[name]) for name in gateway.welcome if name in services
+            ]
     return Ways(
-        ends=tuple(ends),
-        behind=behind,
-        elsewhere=tuple(elsewhere),
-        welcome=tuple(welcome),
+        ends=tuple(tunnels),
+        behind=via,
+        elsewhere=tuple(remote),
+        welcome=tuple(inbound),
     )
 
 
-def _relay(ledger: Ledger) -> str:
-    """Return where the relay is: on the hub's machine."""
+def _relay_host(ledger: Ledger) -> str:
+    """Return the host of the UDP relay, which runs on the hub's machine."""
     hubs = ledger.trust.hubs if ledger.trust else ()
     return next((urlsplit(each.url).hostname or "" for each in hubs), "")

@@ -1,7 +1,7 @@
-"""The kernel's side of `node.network.table`: nft is told, and somebody listens.
+"""Apply the nftables table that enforces network policy, and watch for its removal.
 
-Others may empty all tables, as Debian's /etc/nftables.conf does when it is loaded: a
-netlink socket hears of it, and everything is written again.
+Other programs may flush all tables, as Debian's /etc/nftables.conf does when it is
+loaded. A netlink socket reports that, and the table is then written again.
 """
 
 import socket
@@ -14,7 +14,7 @@ from node.network import programs, table
 from node.network.table import Table
 
 RULES = Path(__file__).with_name("table.nft")
-NETFILTER = 12  # NETLINK_NETFILTER
+NETFILTER = 12
 GROUP = 1 << 6  # NFNLGRP_NFTABLES is 7
 TABLE_MADE = 10 << 8  # NFNL_SUBSYS_NFTABLES, NFT_MSG_NEWTABLE
 TABLE_GONE = TABLE_MADE | 2  # NFT_MSG_DELTABLE
@@ -24,101 +24,101 @@ BUFFER = 64 * 1024
 
 
 class Firewall:
-    """One table in this machine's network; call it from a thread."""
+    """Tutti's nftables table on this device. Its methods block: use a thread."""
 
     def __init__(self) -> None:
-        """Touch nothing yet."""
         self.held: Table = {}
-        """What is in it, as far as we know."""
+        """The table contents that were last written."""
         self._rules = RULES.read_text(encoding="utf-8")
         self._targets: frozenset[str] = frozenset()
-        """Addresses that connections may have been sent to."""
-        self._was_open = False
-        """Whether somebody took the table away since it was written."""
+        """Addresses that connections may have been forwarded to."""
+        self._was_missing = False
+        """Whether the table has been missing since it was last written."""
         self.ears: socket.socket | None = None
-        """Can be read when somebody changed any table."""
+        """Netlink socket that becomes readable when any table changes."""
 
     def open(self) -> None:
-        """Put an empty table into place if there is none; raise `RuntimeFailure`."""
+        """Create an empty table if there is none; raise `RuntimeFailure` on failure."""
         if programs.run("nft", "list", "table", *table.TABLE.split()).returncode:
-            self._was_open = True
+            self._was_missing = True
             programs.call("nft", "-f", "-", text=self._rules)
-        self._listen()
+        self._open_monitor()
 
-    def load(self, want: Table) -> None:
-        """Write the whole table, in one step; raise `RuntimeFailure`.
+    def load(self, desired: Table) -> None:
+        """Write the whole table atomically; raise `RuntimeFailure` on failure.
 
-        Who connected while there was none is cut off: the table looks at new ones only.
+        Connections made while the table was missing are dropped, because the rules
+        check only new connections.
         """
-        programs.call("nft", "-f", "-", text=self._rules + table.changes(want, {}))
-        for place in table.hidden(want) if self._was_open else ():
-            family = "ipv6" if ":" in place else "ipv4"
-            _end("--family", family, "--orig-dst", place)
-        self._was_open = False
-        self.held = want
-        self._targets |= table.targets(want)
+        programs.call("nft", "-f", "-", text=self._rules + table.changes(desired, {}))
+        for address in table.hidden(desired) if self._was_missing else ():
+            family = "ipv6" if ":" in address else "ipv4"
+            _drop_connections("--family", family, "--orig-dst", address)
+        self._was_missing = False
+        self.held = desired
+        self._targets |= table.targets(desired)
 
-    def change(self, want: Table) -> None:
-        """Write what differs; raise `RuntimeFailure`, and nothing is changed."""
-        if said := table.changes(want, self.held):
-            programs.call("nft", "-f", "-", text=said)
-            before, self.held = self.held, want
-            self._targets |= table.targets(want)
-            for connections in table.forbidden(want, before):
-                _end(*connections)
+    def change(self, desired: Table) -> None:
+        """Write only the differences. On `RuntimeFailure`, nothing has changed."""
+        if script := table.changes(desired, self.held):
+            programs.call("nft", "-f", "-", text=script)
+            before, self.held = self.held, desired
+            self._targets |= table.targets(desired)
+            for filters in table.forbidden(desired, before):
+                _drop_connections(*filters)
 
     def forget(self, alive: frozenset[str]) -> None:
-        """End what still talks to containers that are gone.
+        """Drop connections to containers whose address is not in ``alive``.
 
-        ``alive`` are the addresses of those that are there. Programs notice it at once,
-        and not after their own patience; over UDP they never would.
+        Clients then fail at once instead of waiting for a timeout, which UDP does not
+        have.
         """
         for address in sorted(self._targets - alive):
-            _end("--reply-src", address)
+            _drop_connections("--reply-src", address)
         self._targets &= alive
 
-    def _listen(self) -> None:
-        """Hear from now on when a table goes; without it, nothing is repaired."""
+    def _open_monitor(self) -> None:
+        """Subscribe to table changes. Without this, a flush is not repaired."""
         with suppress(OSError):
             kind = socket.SOCK_RAW | socket.SOCK_NONBLOCK
-            ears = socket.socket(socket.AF_NETLINK, kind, NETFILTER)
-            ears.bind((0, GROUP))
-            self.ears = ears
+            monitor = socket.socket(socket.AF_NETLINK, kind, NETFILTER)
+            monitor.bind((0, GROUP))
+            self.ears = monitor
 
-    def is_quiet(self, want: Table, alive: frozenset[str]) -> bool:
-        """Return whether there is nothing to do for `change` and `forget`."""
-        return want == self.held and self._targets <= alive
+    def is_quiet(self, desired: Table, alive: frozenset[str]) -> bool:
+        """Return whether `update` and `drop_stale_connections` have nothing to do."""
+        return desired == self.held and self._targets <= alive
 
     def is_gone(self) -> bool:
-        """Return whether our table went since this was last asked, and is not back."""
-        found = False
+        """Return whether the table was deleted since the last call and is gone."""
+        deleted = False
         while self.ears is not None:
             try:
-                heard = self.ears.recv(BUFFER)
+                messages = self.ears.recv(BUFFER)
             except BlockingIOError:
                 break
-            except OSError:  # more than fits: then nobody knows
-                found = True
+            except OSError:  # buffer overflow: events were lost, so assume deletion
+                deleted = True
                 break
-            found = _tells_end(heard, before=found)
-        self._was_open |= found
-        return found
+            deleted = _is_deleted_after(messages, before=deleted)
+        self._was_missing |= deleted
+        return deleted
 
 
-def _end(*connections: str) -> None:
-    """End connections; without the program for it, they end by themselves."""
+def _drop_connections(*filters: str) -> None:
+    """Delete conntrack entries. If conntrack is not installed, they expire instead."""
     with suppress(RuntimeFailure):
-        programs.run("conntrack", "--delete", *connections)
+        programs.run("conntrack", "--delete", *filters)
 
 
-def _tells_end(heard: bytes, *, before: bool) -> bool:
-    """Return whether our table is gone after these messages of the kernel."""
-    found = before
-    while len(heard) >= HEADER.size:
-        length, kind, *_ = HEADER.unpack_from(heard)
+def _is_deleted_after(messages: bytes, *, before: bool) -> bool:
+    """Return whether Tutti's table is deleted after these netlink messages."""
+    deleted = before
+    while len(messages) >= HEADER.size:
+        length, kind, *_ = HEADER.unpack_from(messages)
         if length < HEADER.size:
             break
-        if kind in {TABLE_MADE, TABLE_GONE} and OURS in heard[:length]:
-            found = kind == TABLE_GONE
-        heard = heard[length + 3 & ~3 :]
-    return found
+        if kind in {TABLE_MADE, TABLE_GONE} and OURS in messages[:length]:
+            deleted = kind == TABLE_GONE
+        messages = messages[length + 3 & ~3 :]
+    return deleted

@@ -1,4 +1,4 @@
-"""Hears when an interface of this device goes: it may have been a container's cable."""
+"""Watch netlink for deleted network interfaces, such as a container's veth pair."""
 
 import asyncio
 import socket
@@ -6,32 +6,32 @@ import struct
 from collections.abc import Callable
 from contextlib import suppress
 
-LINKS = 1  # RTMGRP_LINK
-LINK_GONE = 17  # RTM_DELLINK
+LINKS = 1
+LINK_GONE = 17
 HEADER = struct.Struct("=IH")  # length and type; more follows
 BUFFER = 64 * 1024
 
 
-def listen(on_loss: Callable[[], None]) -> None:
-    """Call ``on_loss`` whenever one went, for as long as the loop runs.
+def listen(on_delete: Callable[[], None]) -> None:
+    """Call ``on_delete`` when an interface is deleted, while the event loop runs.
 
-    Where the kernel tells nothing, it is noticed at the next look.
+    Without netlink, the next periodic refresh notices the deletion.
     """
     with suppress(OSError):
         kind = socket.SOCK_RAW | socket.SOCK_NONBLOCK
-        ears = socket.socket(socket.AF_NETLINK, kind, socket.NETLINK_ROUTE)
-        ears.bind((0, LINKS))
+        monitor = socket.socket(socket.AF_NETLINK, kind, socket.NETLINK_ROUTE)
+        monitor.bind((0, LINKS))
         loop = asyncio.get_running_loop()
-        loop.add_reader(ears, lambda: _hear(ears, on_loss))
+        loop.add_reader(monitor, lambda: _read_event(monitor, on_delete))
 
 
-def _hear(ears: socket.socket, on_loss: Callable[[], None]) -> None:
+def _read_event(monitor: socket.socket, on_delete: Callable[[], None]) -> None:
     try:
-        heard = ears.recv(BUFFER)
+        event = monitor.recv(BUFFER)
     except BlockingIOError:
         return
-    except OSError:  # more than fits: then nobody knows
-        on_loss()
+    except OSError:  # buffer overflow: events were lost, so assume a deletion
+        on_delete()
         return
-    if len(heard) >= HEADER.size and HEADER.unpack_from(heard)[1] == LINK_GONE:
-        on_loss()
+    if len(event) >= HEADER.size and HEADER.unpack_from(event)[1] == LINK_GONE:
+        on_delete()

@@ -1,4 +1,7 @@
-"""What the daemon may do on a workload's behalf, by the scope of its signers."""
+"""Egress policy and registry logins that the daemon uses on a workload's behalf.
+
+Both depend on the scope of the operators who signed the deployment.
+"""
 
 from edge.documents import Deployment
 from edge.registry.access import Access
@@ -10,12 +13,14 @@ from node.desired.agent import Agent
 
 
 def egress_policy(agent: Agent, replica: Replica) -> EgressPolicy:
-    """Return what the daemon may connect to for a replica, as of now."""
+    """Return which destinations the daemon may connect to for a replica."""
     published: dict[int, egress.Endpoint] = {}
     for container in agent.here.containers:
         if container.deployment == replica.deployment and container.is_running:
             published |= egress.published_ports(container.ports, container.address)
-    revision = agent.revisions.get((replica.deployment, _version(agent, replica)))
+    revision = agent.revisions.get(
+        (replica.deployment, _active_revision(agent, replica))
+    )
     return EgressPolicy(
         has_host_access=revision is not None and _has_host_access(agent, revision),
         is_host_network=replica.workload.network == "host",
@@ -28,16 +33,18 @@ def egress_policy(agent: Agent, replica: Replica) -> EgressPolicy:
 
 def is_image_confined(agent: Agent, image: str) -> bool:
     """Return whether no deployment with host access uses an image."""
-    return not any(_has_host_access(agent, each) for each in _users(agent, image))
+    return not any(
+        _has_host_access(agent, each) for each in _revisions_using(agent, image)
+    )
 
 
 def registry_access(agent: Agent, image: str) -> Access | None:
-    """Return the login for an image, considering whose deployments use it."""
-    scopes = {each.scope for each in _users(agent, image)}
+    """Return the registry login for an image, given the scopes that use it."""
+    scopes = {each.scope for each in _revisions_using(agent, image)}
     return agent.device.registry_access(image, scopes)
 
 
-def _users(agent: Agent, image: str) -> list[Deployment]:
+def _revisions_using(agent: Agent, image: str) -> list[Deployment]:
     return [
         revision
         for revision in agent.revisions.values()
@@ -49,16 +56,16 @@ def _users(agent: Agent, image: str) -> list[Deployment]:
     ]
 
 
-def _version(agent: Agent, replica: Replica) -> int:
-    """Return the revision that asks for a replica's connections now.
+def _active_revision(agent: Agent, replica: Replica) -> int:
+    """Return the revision whose permissions apply to a replica's connections.
 
-    A probe or subscription outlives the revision that started it if the next one
-    leaves it unchanged.
+    A probe or subscription outlives the revision that started it if the next one leaves
+    it unchanged.
     """
-    wanted = egress.destinations(replica.workload)
+    destinations = egress.destinations(replica.workload)
     for current in agent.replicas():
         if current.slot == replica.slot:
-            is_same = egress.destinations(current.workload) == wanted
+            is_same = egress.destinations(current.workload) == destinations
             return current.version if is_same else replica.version
     return replica.version
 

@@ -1,4 +1,4 @@
-"""The kernel's network is told what to do by programs: nft, conntrack, wg and ip."""
+"""Run the networking commands nft, conntrack, wg and ip."""
 
 import shutil
 import subprocess
@@ -6,32 +6,30 @@ import subprocess
 from edge.errors import RuntimeFailure
 
 PATH = "/usr/sbin:/sbin:/usr/bin:/bin"
-WITHIN = 30.0  # seconds for one on a slow board that does much else
+WITHIN = 30.0  # seconds; enough for a slow, busy board
 SAID_MAX = 300
 
 
-def run(
-    program: str, *words: str, text: str = ""
-) -> subprocess.CompletedProcess[bytes]:
-    """Return how a program ended; raise `RuntimeFailure` where it cannot be run."""
-    found = shutil.which(program, path=PATH)
-    if found is None:
-        raise RuntimeFailure(f"there is no program {program}")
+def run(program: str, *args: str, text: str = "") -> subprocess.CompletedProcess[bytes]:
+    """Run a command; raise `RuntimeFailure` if it cannot start or times out."""
+    path = shutil.which(program, path=PATH)
+    if path is None:
+        raise RuntimeFailure(f"{program} is not installed")
     try:
         return subprocess.run(
-            [found, *words],
+            [path, *args],
             input=text.encode(),
             capture_output=True,
             check=False,
             timeout=WITHIN,
         )
     except (OSError, subprocess.TimeoutExpired) as error:
-        raise RuntimeFailure(f"{program} does not work: {error}") from error
+        raise RuntimeFailure(f"cannot run {program}: {error}") from error
 
 
-def call(program: str, *words: str, text: str = "") -> None:
-    """Have a program do something; raise `RuntimeFailure` with its words if not."""
-    done = run(program, *words, text=text)
-    if done.returncode:
-        why = done.stderr.decode(errors="replace").strip()[:SAID_MAX]
-        raise RuntimeFailure(f"{program} {words[0]} says: {why}")
+def call(program: str, *args: str, text: str = "") -> None:
+    """Run a command; raise `RuntimeFailure` with its error output if it fails."""
+    result = run(program, *args, text=text)
+    if result.returncode:
+        stderr = result.stderr.decode(errors="replace").strip()[:SAID_MAX]
+        raise RuntimeFailure(f"{program} {args[0]} failed: {stderr}")

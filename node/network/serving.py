@@ -1,4 +1,4 @@
-"""Which containers connections go to, of those that could take them."""
+"""Choose the containers that are load balancing backends of their service."""
 
 from collections.abc import Iterable, Mapping
 
@@ -11,26 +11,29 @@ def serving(
     containers: Iterable[Container],
     statuses: Iterable[ReplicaStatus],
     newer: Mapping[Slot, Replica],
-    elders: Mapping[Slot, Replica],
+    old_replicas: Mapping[Slot, Replica],
 ) -> frozenset[str]:
-    """Return the names of the containers that a service sends connections to.
+    """Return the names of the containers that get new connections, one per slot.
 
-    One of each slot: while two run, the one that is counted on. That is the elder until
-    the newer copy is promoted, and what is to be replaced until the new one is healthy.
+    During a blue-green rollout, that is the old (blue) container until the new one is
+    promoted. During a replacement, it is the old container until the new one is
+    healthy.
     """
     healthy = {each.slot for each in statuses if each.healthy}
     running: dict[Slot, list[Container]] = {}
     for each in containers:
         if each.is_running:
             running.setdefault(each.slot, []).append(each)
-    found = set()
+    backends = set()
     for slot, all_copies in running.items():
         copies = sorted(all_copies, key=lambda each: (each.version, each.name))
-        if slot in elders:
-            copies = [e for e in copies if e.version <= elders[slot].version] or copies
+        if slot in old_replicas:
+            copies = [
+                e for e in copies if e.version <= old_replicas[slot].version
+            ] or copies
         is_probed = slot in newer and newer[slot].workload.health is not None
         if len(copies) > 1:
-            found.add(copies[-1 if slot in healthy else -2].name)
-        elif slot in healthy or slot in elders or not is_probed:
-            found.add(copies[0].name)
-    return frozenset(found)
+            backends.add(copies[-1 if slot in healthy else -2].name)
+        elif slot in healthy or slot in old_replicas or not is_probed:
+            backends.add(copies[0].name)
+    return frozenset(backends)

@@ -1,4 +1,4 @@
-"""This device's part in the traffic of its site: says what runs here, opens tunnels."""
+"""The site's overlay network: announce local replicas and open tunnels to peers."""
 
 import asyncio
 from collections.abc import Callable, Collection, Mapping
@@ -24,25 +24,25 @@ from node.network.tunnel import Tunnel
 SOCKETS = Path("/proc/net")
 DNS = 53
 PORT_ABOVE = 1
-"""Tunnels use the UDP port above the mesh's."""
+"""Tunnels use the UDP port after the mesh port."""
 
 
 class Announcer(Protocol):
-    """What of `netmesh.mesh` is used here."""
+    """The part of `netmesh.mesh` that the overlay uses."""
 
     @property
     def view(self) -> View:
-        """Return the newest picture of the site."""
+        """Return the current membership view of the site."""
 
     def announce(self, key: str, body: bytes) -> None:
-        """Tell everybody, and keep telling newcomers."""
+        """Gossip a value to all devices, including those that join later."""
 
     def withdraw(self, key: str) -> None:
-        """End what was announced."""
+        """Withdraw an announcement."""
 
 
 class Surroundings:
-    """Everybody else, as the containers here have to do with them."""
+    """Connects this device's containers to those on other devices and sites."""
 
     def __init__(
         self,
@@ -52,68 +52,70 @@ class Surroundings:
         holder: Callable[[str], str],
         woken: Callable[[], None],
     ) -> None:
-        """Say nothing yet; ``port`` is the mesh's, ``holder`` has a slot.
+        """``port`` is the mesh port; ``slot_owner`` maps a slot to its device.
 
-        ``woken`` is called when it is time for another look.
+        ``wake`` is called to request another refresh.
         """
         self._agent = agent
         self._mesh = mesh
-        self._holder = holder
+        self._slot_owner = holder
         identity = agent.device.identity
         key = identity.wireguard
         self._tunnel = Tunnel(identity.device, key, port + PORT_ABOVE)
-        self._said: dict[str, bytes] = {}
+        self._announced: dict[str, bytes] = {}
         self._problem = ""
-        self._known: tuple[int, frozenset[tuple[str, str]]] = (-1, frozenset())
-        """Revision of the documents, and workloads, that the next two are of."""
+        self._cache_key: tuple[int, frozenset[tuple[str, str]]] = (-1, frozenset())
+        """Ledger revision and local workloads for which the fields below are valid."""
         self._served: Mapping[tuple[str, str], Collection[Serve]] = {}
-        self._by_devices: frozenset[tuple[str, str]] = frozenset()
+        self._open_to_devices: frozenset[tuple[str, str]] = frozenset()
         self._shared: Mapping[tuple[str, str], Collection[Port]] = {}
         self._http: Mapping[tuple[str, str], int] = {}
-        self._called: frozenset[tuple[str, str]] = frozenset()
-        """Functions here that anybody may call; for others no tunnel is made."""
-        self._ways = doors.Ways()
+        self._callable_functions: frozenset[tuple[str, str]] = frozenset()
+        """Local functions that have callers. Other functions need no tunnel."""
+        self._routes = doors.Ways()
         self._relay = Lookup(woken)
 
-    async def look(self, wires: Wires) -> Wires:
-        """Return the wires with the neighbours in it, and tell them of ours."""
+    async def look(self, state: Wires) -> Wires:
+        """Announce local replicas, update tunnels, and add peer data to ``state``."""
         ledger, view = self._agent.ledger, self._mesh.view
-        given = abroad.numbers(ledger.plan)
-        number = given.get(ledger.me, 0)
-        wires = self._serving(wires)
-        self._announce(wires, is_known=bool(number))
-        ways = self._ways
-        is_called = wires.served or wires.ears or wires.shared
-        has_calls = is_called or any(wires.reached.values())
-        is_alone = len(given) == 1 and not ways.ends
-        if not number or is_alone or not (has_calls or ways.elsewhere):
-            return wires
-        far = [replace(e, address=self._relay.address(e.address)) for e in ways.ends]
-        links = (*abroad.links(ledger, given, view, ways.behind), *far)
+        numbers = abroad.numbers(ledger.plan)
+        number = numbers.get(ledger.me, 0)
+        state = self._add_local_ports(state)
+        self._announce(state, is_known=bool(number))
+        routes = self._routes
+        is_called = state.served or state.ears or state.shared
+        has_calls = is_called or any(state.reached.values())
+        is_alone = len(numbers) == 1 and not routes.ends
+        if not number or is_alone or not (has_calls or routes.elsewhere):
+            return state
+        remote_peers = [
+            replace(e, address=self._relay.address(e.address)) for e in routes.ends
+        ]
+        links = (*abroad.links(ledger, numbers, view, routes.behind), *remote_peers)
         try:
             await asyncio.to_thread(self._tunnel.connect, number, links)
         except EdgeError as error:
-            self._complain(str(error))
-            return wires
-        self._complain("")
-        remotes = abroad.remotes(given, view, self._holder)
+            self._warn_once(str(error))
+            return state
+        self._warn_once("")
+        remotes = abroad.remotes(numbers, view, self._slot_owner)
         taken: Collection[Port] = ()
-        if wires.shared:
+        if state.shared:
             taken = await asyncio.to_thread(facts.taken_ports, SOCKETS, ())
         names = abroad.lan_names(ledger, view)
         return replace(
-            wires,
+            state,
             number=number,
             remotes=remotes,
-            shared=_free(wires.shared, taken),
+            shared=_free_ports(state.shared, taken),
             lan_names={} if any(each.host == DNS for each in taken) else names,
-            elsewhere=ways.elsewhere,
-            far=[f"{abroad.subnet(each.number)}1" for each in far],
-            welcome=ways.welcome,
+            elsewhere=routes.elsewhere,
+            far=[f"{abroad.subnet(each.number)}1" for each in remote_peers],
+            welcome=routes.welcome,
         )
 
     def subnets(self) -> Mapping[str, str]:
-        """Return the names of neighbours by how addresses of their containers begin."""
+        """Return device names by subnet prefix, such as ``240.0.5``."""
         ledger = self._agent.ledger
         return {
             abroad.subnet(number).rstrip("."): ledger.members[device].member.name
@@ -122,7 +124,7 @@ class Surroundings:
         }
 
     def tunnels(self) -> list[dict[str, object]]:
-        """Return how neighbours are reached, for people; call it from a thread."""
+        """Return the status of each tunnel, for display. It blocks: use a thread."""
         members, now = self._agent.ledger.members, self._agent.device.clock()
         return [
             {
@@ -136,104 +138,104 @@ class Surroundings:
             if each.device in members
         ]
 
-    def _serving(self, wires: Wires) -> Wires:
-        """Return the wires with what containers and functions here answer on."""
+    def _add_local_ports(self, state: Wires) -> Wires:
+        """Add the ports that local containers and functions serve to ``state``."""
         ledger = self._agent.ledger
-        plugged = ((each.deployment, each.workload) for each in wires.plugs)
-        here = frozenset[tuple[str, str]]((*plugged, *(e.own for e in wires.ears)))
-        if self._known != (ledger.revision, here):
-            self._known = (ledger.revision, here)
-            self._learn(here)
+        attached = ((each.deployment, each.workload) for each in state.plugs)
+        local = frozenset[tuple[str, str]]((*attached, *(e.own for e in state.ears)))
+        if self._cache_key != (ledger.revision, local):
+            self._cache_key = (ledger.revision, local)
+            self._update_cache(local)
         return replace(
-            wires,
+            state,
             served=self._served,
-            ears=[each for each in wires.ears if each.own in self._called],
+            ears=[each for each in state.ears if each.own in self._callable_functions],
             http=self._http,
-            by_devices=self._by_devices,
+            by_devices=self._open_to_devices,
             shared=self._shared,
         )
 
-    def _learn(self, here: frozenset[tuple[str, str]]) -> None:
-        """Read what the documents mean for the workloads that are here."""
+    def _update_cache(self, local: frozenset[tuple[str, str]]) -> None:
+        """Derive the ports and routes of the local workloads from the ledger."""
         deployments = self._agent.ledger.deployments
         served = {
             (each.deployment, each.workload): each.serves
             for each in policy.services(deployments)
-            if (each.deployment, each.workload) in here
+            if (each.deployment, each.workload) in local
         }
         self._shared = abroad.shared(self._agent.ledger, self._agent.ledger.me)
         self._http = abroad.functions(deployments)
-        entrances = abroad.entrances(served, self._shared, here)
-        self._served = abroad.without_functions(entrances, self._http)
-        self._called = frozenset(
+        inbound = abroad.entrances(served, self._shared, local)
+        self._served = abroad.without_functions(inbound, self._http)
+        self._callable_functions = frozenset(
             each
-            for each in here & self._http.keys()
+            for each in local & self._http.keys()
             if each in self._shared or policy.callers(deployments, *each)
         )
         by_devices = self._shared.keys() | policy.open_to_fleet(deployments)
-        self._by_devices = frozenset(
+        self._open_to_devices = frozenset(
             each
-            for each in entrances
+            for each in inbound
             if each in by_devices or self._is_called_by_devices(*each)
         )
-        self._ways = doors.of(self._agent.ledger)
+        self._routes = doors.of(self._agent.ledger)
 
     def _is_called_by_devices(self, deployment: str, workload: str) -> bool:
         deployments = self._agent.ledger.deployments
         callers = policy.callers(deployments, deployment, workload)
         return any(
-            (of, each.name) in callers and each.network == "host"
-            for of, known in deployments.items()
-            for each in known.workloads
+            (name, each.name) in callers and each.network == "host"
+            for name, document in deployments.items()
+            for each in document.workloads
         )
 
-    def _announce(self, wires: Wires, *, is_known: bool) -> None:
-        """Say which containers here take connections, when that changes.
+    def _announce(self, state: Wires, *, is_known: bool) -> None:
+        """Gossip changes to the set of local containers that accept connections.
 
-        And which have taken some: neighbours let them answer until they end.
+        Draining containers are included, so that peers keep their connections open.
         """
-        said = _said(wires, self._said) if is_known else {}
-        for key in self._said.keys() - said.keys():
+        announcements = _announcements(state, self._announced) if is_known else {}
+        for key in self._announced.keys() - announcements.keys():
             self._mesh.withdraw(key)
-        for key, body in said.items():
-            if self._said.get(key) != body:
+        for key, body in announcements.items():
+            if self._announced.get(key) != body:
                 self._mesh.announce(key, body)
-        self._said = said
+        self._announced = announcements
 
-    def _complain(self, problem: str) -> None:
+    def _warn_once(self, problem: str) -> None:
         if problem and problem != self._problem:
             self._agent.tell("weak", "network", problem)
         self._problem = problem
 
 
-def _said(wires: Wires, before: Mapping[str, bytes]) -> dict[str, bytes]:
-    """Return what is announced of each replica that others may call."""
+def _announcements(state: Wires, before: Mapping[str, bytes]) -> dict[str, bytes]:
+    """Return the gossip entry of each local replica that peers may call."""
     running: dict[str, list[Plug]] = {}
-    for each in wires.published:
-        if each.address and (each.deployment, each.workload) in wires.served:
+    for each in state.published:
+        if each.address and (each.deployment, each.workload) in state.served:
             running.setdefault(f"{abroad.MARK}{each.slot}", []).append(each)
-    found = {}
+    bodies = {}
     for key, copies in running.items():
-        first = next((e.address for e in copies if e.name in wires.healthy), "")
-        known = abroad.of_containers(before.get(key, b""))
-        others = {
+        first = next((e.address for e in copies if e.name in state.healthy), "")
+        announced = abroad.of_containers(before.get(key, b""))
+        draining = {
             each.address
             for each in copies
-            if each.address != first and cable.place(each.address) in known
+            if each.address != first and cable.place(each.address) in announced
         }
-        if first or others:
-            found[key] = abroad.said(first, sorted(others)[: abroad.COPIES_MAX - 1])
-    for ear in wires.ears:
-        key = f"{abroad.MARK}{ear.slot}"
-        found[key] = abroad.said_of_function(ear.port) + found.get(key, b"")
-    return found
+        if first or draining:
+            bodies[key] = abroad.said(first, sorted(draining)[: abroad.COPIES_MAX - 1])
+    for listener in state.ears:
+        key = f"{abroad.MARK}{listener.slot}"
+        bodies[key] = abroad.said_of_function(listener.port) + bodies.get(key, b"")
+    return bodies
 
 
-def _free(
-    wanted: Mapping[tuple[str, str], Collection[Port]], taken: Collection[Port]
+def _free_ports(
+    requested: Mapping[tuple[str, str], Collection[Port]], taken: Collection[Port]
 ) -> Mapping[tuple[str, str], Collection[Port]]:
-    """Return the ports that no program of this device listens on itself."""
+    """Return the requested ports that no program on this device listens on."""
     return {
-        own: [port for port in several if not any(ports.clash(port, e) for e in taken)]
-        for own, several in wanted.items()
+        key: [port for port in group if not any(ports.clash(port, e) for e in taken)]
+        for key, group in requested.items()
     }

@@ -1,7 +1,8 @@
-"""What the sets and maps of our nftables table hold, from containers and manifests.
+"""Compute the nftables sets and maps for load balancing, ingress and network policy.
 
-`wanted` says it whole, `changes` what nft has to be told of it: one transaction, with
-nothing in it that is so already. No entry can be overwritten: it goes, and comes anew.
+`build_table` returns the complete contents. `diff_script` returns one nft transaction
+with only the differences. nft cannot overwrite an element, so a changed one is deleted
+and added again.
 """
 
 from collections.abc import Collection, Iterable, Iterator, Mapping
@@ -17,14 +18,15 @@ from node.network.abroad import LanNames, Remote
 
 TABLE = "inet tutti"
 ASKED_AT = "127.0.0.1"
-"""Where this device's DNS servers listen, and its functions until it has a number."""
+"""Listen address of the DNS servers, and of functions while the device has no subnet.
+"""
 PLACES, MARK = 20, 0x5475_0000
-"""The connections to a service go round so many places, shared out to its replicas."""
+"""Connections to a service rotate through buckets, which its replicas share."""
 TRIED, TRIES = 0x5476_0000, 255
-"""The mark of connections that the daemon tries for a container, and the last number of
-the address that neighbours see then."""
+"""Packet mark of the daemon's test connections for a container, and the last octet of
+the source address that peers see for them."""
 ADMITTED = 0x5477_0000
-"""The mark of packets that may reach a function."""
+"""Packet mark that allows a packet to reach a function."""
 EVERYWHERE = frozenset({"", "::"})
 EVERY_IPV4 = "0.0.0.0"  # noqa: S104 - compared, not bound
 
@@ -37,268 +39,270 @@ SETS = (
 )
 
 Table = Mapping[str, Mapping[str, str]]
-"""Set or map → element → its value, "" in a set."""
+"""Set or map name → element → value ("" in a set)."""
 Reached = Mapping[tuple[str, str], Collection[Name]]
-"""Deployment and workload → what it may call."""
+"""Deployment and workload name → the services that the workload may call."""
 
 
 class Ear(Struct, frozen=True, kw_only=True):
-    """Where this device listens for those who call a function by its name."""
+    """The port on which the daemon accepts calls to a function."""
 
     slot: str
     own: tuple[str, str]
-    """Its deployment and workload."""
+    """Deployment name and workload name."""
     port: int
 
 
 class Wires(Struct, frozen=True, kw_only=True):
-    """What connections are made of, at one moment."""
+    """A snapshot of all inputs to the nftables table."""
 
     plugs: Collection[Plug] = ()
-    """Containers here, running or not."""
+    """Local containers, running or not."""
     published: Collection[Plug] = ()
-    """Those whose ports are open, the most important first."""
+    """Containers whose ports are published, in order of precedence."""
     healthy: Collection[str] = ()
-    """Names of those that may be called."""
+    """Names of the containers that may get new connections."""
     reached: Reached = field(default_factory=dict)
-    """What each workload here may call."""
+    """The services that each local workload may call."""
     served: Mapping[tuple[str, str], Collection[Serve]] = field(default_factory=dict)
-    """What each workload here answers on, for those of its site who may call it."""
+    """The ports that each local workload serves to permitted callers at this site."""
     ears: Collection[Ear] = ()
-    """Those of functions here."""
+    """Listeners of the local functions."""
     http: Mapping[tuple[str, str], int] = field(default_factory=dict)
-    """Function, here or elsewhere → its port that leads to ears, not to containers."""
+    """Local or remote function → the port that leads to the daemon, not a container."""
     by_devices: Collection[tuple[str, str]] = ()
-    """Those that may also be called from a device's own network."""
+    """Workloads that may also be called from a device's host network."""
     number: int = 0
-    """Of this device among its neighbours, 0 for none."""
+    """This device's subnet number at its site, or 0 for none."""
     remotes: Collection[Remote] = ()
-    """Healthy containers of neighbours."""
+    """Healthy containers on other devices."""
     shared: Mapping[tuple[str, str], Collection[Port]] = field(default_factory=dict)
-    """Ports of workloads that the whole site answers on, in order of precedence."""
+    """Site-wide ingress ports by workload, in order of precedence."""
     elsewhere: Collection[Service] = ()
-    """Services that answer at other sites."""
+    """Services that run at other sites."""
     far: Collection[str] = ()
-    """Addresses of devices of other sites that we have a tunnel with."""
+    """Addresses of the devices at other sites that this device has a tunnel to."""
     welcome: Collection[tuple[str, Service]] = ()
-    """A device of another site, by its address, and a service that it may call here."""
+    """Pairs of a remote gateway's address and a local service that it may call."""
     lan_names: LanNames = field(default_factory=dict)
-    """What the LAN is told by DNS."""
+    """DNS records for the LAN."""
     lan_resolver: int = 0
-    """The port where that is answered, 0 for nowhere."""
+    """Port of the DNS server for the LAN, or 0 for none."""
     resolvers: Mapping[str, int] = field(default_factory=dict)
-    """Container's name → port of the DNS server that knows whom it may call."""
+    """Container name → port of the DNS server that serves its names."""
 
 
-def wanted(wires: Wires) -> Table:
-    """Return what has to be in each set."""
-    found: dict[str, dict[str, str]] = {each: {} for each in SETS}
-    for where, element, value in _entries(wires):
-        found[where].setdefault(element, value)  # who comes first has it
-    return found
+def wanted(state: Wires) -> Table:
+    """Return the desired contents of every set and map."""
+    sets: dict[str, dict[str, str]] = {each: {} for each in SETS}
+    for name, element, value in _entries(state):
+        sets[name].setdefault(element, value)  # the first entry wins
+    return sets
 
 
-def _entries(wires: Wires) -> Iterator[tuple[str, str, str]]:
-    """Yield set, element and value of everything."""
-    away = {own: _far(own, wires) for own in wires.shared}
-    for plug in wires.published:
-        is_ill = plug.name not in wires.healthy
-        has_others = bool(away.get((plug.deployment, plug.workload)))
-        if plug.address and not (is_ill and has_others):
-            for port in plug.ports:
-                yield from _published(plug, port)
-    for plug in wires.plugs:
-        if plug.address:
-            yield from _of(plug, wires)
-    for ear in wires.ears:
-        yield "functions", str(ear.port), ""
-        if ear.own in wires.by_devices:
-            yield "devices_may_start", str(ear.port), ""
-    yield from _others(wires)
-    yield from _balanced(wires, away)
+def _entries(state: Wires) -> Iterator[tuple[str, str, str]]:
+    """Yield (set name, element, value) for the whole table."""
+    remote = {key: _remote_backends(key, state) for key in state.shared}
+    for endpoint in state.published:
+        is_unhealthy = endpoint.name not in state.healthy
+        has_others = bool(remote.get((endpoint.deployment, endpoint.workload)))
+        if endpoint.address and not (is_unhealthy and has_others):
+            for port in endpoint.ports:
+                yield from _published(endpoint, port)
+    for endpoint in state.plugs:
+        if endpoint.address:
+            yield from _container_entries(endpoint, state)
+    for listener in state.ears:
+        yield "functions", str(listener.port), ""
+        if listener.own in state.by_devices:
+            yield "devices_may_start", str(listener.port), ""
+    yield from _site_entries(state)
+    yield from _load_balancing(state, remote)
 
 
-def _balanced(
-    wires: Wires, away: Mapping[tuple[str, str], list[str]]
+def _load_balancing(
+    state: Wires, remote: Mapping[tuple[str, str], list[str]]
 ) -> Iterator[tuple[str, str, str]]:
-    """Yield where services lead, and ports that others have a replica for."""
-    for service in (*_services(wires.reached), *(each for _, each in wires.welcome)):
-        own, addresses = (
+    """Yield the backends of services and of site-wide ingress ports."""
+    for service in (*_services(state.reached), *(each for _, each in state.welcome)):
+        workload, addresses = (
             (service.deployment, service.workload),
-            _replicas(service, wires),
+            _backends(service, state),
         )
         for served in service.serves:
             key = f"{service.address} . {served.protocol} . {served.port}"
-            ends = [f"{each} . {served.port}" for each in addresses]
-            if (served.port, served.protocol) == (wires.http.get(own), "tcp"):
-                ends = _ears(own, wires) or _far_ears(own, wires)
-            yield from _shared_out("replicas", key, ends)
-    for own, addresses in away.items():
-        for port in wires.shared[own]:
+            backends = [f"{each} . {served.port}" for each in addresses]
+            if (served.port, served.protocol) == (state.http.get(workload), "tcp"):
+                backends = _local_listeners(workload, state) or _remote_listeners(
+                    workload, state
+                )
+            yield from _buckets("replicas", key, backends)
+    for workload, addresses in remote.items():
+        for port in state.shared[workload]:
             key = f"{port.protocol} . {port.host}"
-            ends = [f"{each} . {port.container}" for each in addresses]
-            if (port.container, port.protocol) == (wires.http.get(own), "tcp"):
-                ends = _far_ears(own, wires)
-            if ends:
+            backends = [f"{each} . {port.container}" for each in addresses]
+            if (port.container, port.protocol) == (state.http.get(workload), "tcp"):
+                backends = _remote_listeners(workload, state)
+            if backends:
                 yield "shared", key, ""
-                yield from _shared_out("shared_to", key, ends)
+                yield from _buckets("shared_to", key, backends)
 
 
-def _others(wires: Wires) -> Iterator[tuple[str, str, str]]:
-    """Yield what has to do with other sites, and with who asks for names."""
-    if wires.number:
-        own = abroad.subnet(wires.number)
-        yield "trying", f"{own}1", f"{own}{TRIES}"
-    if wires.lan_resolver:
-        yield "lan_asks", "udp", str(wires.lan_resolver)
-    for service in wires.elsewhere:
+def _site_entries(state: Wires) -> Iterator[tuple[str, str, str]]:
+    """Yield the entries for other sites, test connections and LAN DNS."""
+    if state.number:
+        prefix = abroad.subnet(state.number)
+        yield "trying", f"{prefix}1", f"{prefix}{TRIES}"
+    if state.lan_resolver:
+        yield "lan_asks", "udp", str(state.lan_resolver)
+    for service in state.elsewhere:
         for each in service.serves:
             element = f"{service.address} . {each.protocol} . {each.port}"
             yield "elsewhere", element, ""
-    for far in wires.far:
+    for gateway in state.far:
         for protocol in ("tcp", "udp"):
-            yield "far", f"{far} . {protocol}", ""
-    for far, service in wires.welcome:
+            yield "far", f"{gateway} . {protocol}", ""
+    for gateway, service in state.welcome:
         for each in service.serves:
-            element = f"{far} . {service.address} . {each.protocol} . {each.port}"
+            element = f"{gateway} . {service.address} . {each.protocol} . {each.port}"
             yield "welcome", element, ""
 
 
-def _of(plug: Plug, wires: Wires) -> Iterator[tuple[str, str, str]]:
-    """Yield what a container needs, whoever calls whom."""
-    address, six = plug.address, cable.sixth(plug.address)
+def _container_entries(endpoint: Plug, state: Wires) -> Iterator[tuple[str, str, str]]:
+    """Yield a container's entries for NAT, DNS and network policy."""
+    address, ipv6 = endpoint.address, cable.sixth(endpoint.address)
     yield "itself", f"{address} . {address}", ""
-    yield "itself6", f"{six} . {six}", ""
-    if plug.name in wires.resolvers:
-        yield "asks", address, f"{ASKED_AT} . {wires.resolvers[plug.name]}"
-    for name in wires.reached.get((plug.deployment, plug.workload), ()):
+    yield "itself6", f"{ipv6} . {ipv6}", ""
+    if endpoint.name in state.resolvers:
+        yield "asks", address, f"{ASKED_AT} . {state.resolvers[endpoint.name]}"
+    for name in state.reached.get((endpoint.deployment, endpoint.workload), ()):
         for served in name.service.serves:
-            there = f"{name.address} . {served.protocol} . {served.port}"
-            yield "may_call", f"{address} . {there}", ""
-    if wires.number:
-        outside = f"{abroad.subnet(wires.number)}{cable.place(address)}"
-        yield "inbound", outside, address
-        yield "outbound", address, outside
-        yield from _entrance(plug, wires)
+            target = f"{name.address} . {served.protocol} . {served.port}"
+            yield "may_call", f"{address} . {target}", ""
+    if state.number:
+        overlay_address = f"{abroad.subnet(state.number)}{cable.place(address)}"
+        yield "inbound", overlay_address, address
+        yield "outbound", address, overlay_address
+        yield from _inbound_entries(endpoint, state)
 
 
-def _entrance(plug: Plug, wires: Wires) -> Iterator[tuple[str, str, str]]:
-    """Yield which ports of a container neighbours may connect to."""
-    own = (plug.deployment, plug.workload)
-    for served in wires.served.get(own, ()):
-        element = f"{plug.address} . {served.protocol} . {served.port}"
+def _inbound_entries(endpoint: Plug, state: Wires) -> Iterator[tuple[str, str, str]]:
+    """Yield the ports of a container that other devices may connect to."""
+    key = (endpoint.deployment, endpoint.workload)
+    for served in state.served.get(key, ()):
+        element = f"{endpoint.address} . {served.protocol} . {served.port}"
         yield "may_enter", element, ""
-        if own in wires.by_devices:
+        if key in state.by_devices:
             yield "devices_may_enter", element, ""
 
 
-def _replicas(service: Service, wires: Wires) -> list[str]:
-    """Return the addresses that a service leads to: near ones, or those elsewhere."""
-    own = (service.deployment, service.workload)
-    here = (each for each in wires.plugs if (each.deployment, each.workload) == own)
-    near = [each.address for each in here if each.name in wires.healthy]
-    return sorted(near) or _far(own, wires)
+def _backends(service: Service, state: Wires) -> list[str]:
+    """Return a service's local backend addresses, or else the remote ones."""
+    key = (service.deployment, service.workload)
+    local = (each for each in state.plugs if (each.deployment, each.workload) == key)
+    healthy = [each.address for each in local if each.name in state.healthy]
+    return sorted(healthy) or _remote_backends(key, state)
 
 
-def _far(own: tuple[str, str], wires: Wires) -> list[str]:
-    """Return the addresses of a workload's containers on other devices."""
-    there = (e for e in wires.remotes if (e.deployment, e.workload) == own)
-    return _turned((each.address for each in there), wires)
+def _remote_backends(key: tuple[str, str], state: Wires) -> list[str]:
+    replicas = (e for e in state.remotes if (e.deployment, e.workload) == key)
+    return _rotate((each.address for each in replicas), state)
 
 
-def _ears(own: tuple[str, str], wires: Wires) -> list[str]:
-    """Return where this device listens for a function."""
-    return sorted(f"{home(wires)} . {e.port}" for e in wires.ears if e.own == own)
+def _local_listeners(key: tuple[str, str], state: Wires) -> list[str]:
+    """Return the address and port of each local listener of a function."""
+    return sorted(f"{home(state)} . {e.port}" for e in state.ears if e.own == key)
 
 
-def _far_ears(own: tuple[str, str], wires: Wires) -> list[str]:
-    """Return where other devices do."""
-    there = (e for e in wires.remotes if (e.deployment, e.workload) == own)
-    return _turned((each.function for each in there), wires)
+def _remote_listeners(key: tuple[str, str], state: Wires) -> list[str]:
+    replicas = (e for e in state.remotes if (e.deployment, e.workload) == key)
+    return _rotate((each.function for each in replicas), state)
 
 
-def _turned(ends: Iterable[str], wires: Wires) -> list[str]:
-    """Return those that are told; of more than places, each device takes others."""
-    found = sorted(filter(None, ends))
-    first = wires.number * PLACES % len(found) if found else 0
-    return found[first:] + found[:first]
+def _rotate(backends: Iterable[str], state: Wires) -> list[str]:
+    """Rotate the backends per device, so all are used if they outnumber the buckets."""
+    ordered = sorted(filter(None, backends))
+    first = state.number * PLACES % len(ordered) if ordered else 0
+    return ordered[first:] + ordered[:first]
 
 
-def home(wires: Wires) -> str:
-    """Return an address of this device; from a tunnel nothing leads to the loopback."""
-    return f"{abroad.subnet(wires.number)}1" if wires.number else ASKED_AT
+def home(state: Wires) -> str:
+    """Return this device's overlay address, if any: tunnels cannot reach loopback."""
+    return f"{abroad.subnet(state.number)}1" if state.number else ASKED_AT
 
 
-def changes(want: Table, held: Table) -> str:
-    """Return what nft has to be told, "" for nothing."""
-    gone = _lines("delete", held, want, has_values=False)
-    return "".join([*gone, *_lines("add", want, held, has_values=True)])
+def changes(desired: Table, current: Table) -> str:
+    """Return the nft commands that turn ``current`` into ``desired``, or ""."""
+    deletions = _diff_commands("delete", current, desired, has_values=False)
+    return "".join(
+        [*deletions, *_diff_commands("add", desired, current, has_values=True)]
+    )
 
 
 def targets(table: Table) -> frozenset[str]:
-    """Return the addresses of the containers that connections are sent to."""
+    """Return the addresses of all containers that connections are forwarded to."""
     maps = ("replicas", "ports", "ports_at", "shared_to")
-    every = (value for name in maps for value in table.get(name, {}).values())
-    return frozenset(value.partition(" ")[0] for value in every)
+    values = (value for name in maps for value in table.get(name, {}).values())
+    return frozenset(value.partition(" ")[0] for value in values)
 
 
 def hidden(table: Table) -> tuple[str, ...]:
-    """Return addresses that nobody else connects to while the table stands.
+    """Return the addresses that the table protects from direct connections.
 
-    Containers' own, and what neighbours know this device by.
+    These are the containers' own addresses and this device's overlay address.
     """
     pairs = (*table.get("itself", ()), *table.get("itself6", ()))
     return (*(each.partition(" ")[0] for each in pairs), *table.get("trying", ()))
 
 
-def forbidden(want: Table, held: Table) -> Iterator[tuple[str, ...]]:
-    """Yield which connections are no longer allowed, in conntrack's words.
+def forbidden(desired: Table, current: Table) -> Iterator[tuple[str, ...]]:
+    """Yield conntrack filters for the connections that are no longer allowed.
 
-    The table looks at new ones only.
+    They must be deleted explicitly, because the rules check only new connections.
     """
-    gone = held.get("may_call", {}).keys() - want.get("may_call", {}).keys()
-    for call in sorted(gone):
-        source, to, protocol, port = call.split(" . ")
-        which = ("--proto", protocol, "--orig-port-dst", port)
-        yield ("--orig-src", source, "--orig-dst", to, *which)
+    revoked = current.get("may_call", {}).keys() - desired.get("may_call", {}).keys()
+    for call in sorted(revoked):
+        source, target, protocol, port = call.split(" . ")
+        port_filter = ("--proto", protocol, "--orig-port-dst", port)
+        yield ("--orig-src", source, "--orig-dst", target, *port_filter)
 
 
-def _published(plug: Plug, port: Port) -> Iterator[tuple[str, str, str]]:
+def _published(endpoint: Plug, port: Port) -> Iterator[tuple[str, str, str]]:
     key = f"{port.protocol} . {port.host}"
-    four = f"{plug.address} . {port.container}"
-    six = f"{cable.sixth(plug.address)} . {port.container}"
+    ipv4 = f"{endpoint.address} . {port.container}"
+    ipv6 = f"{cable.sixth(endpoint.address)} . {port.container}"
     if port.address in EVERYWHERE or port.address == EVERY_IPV4:
-        yield "ports", key, four
+        yield "ports", key, ipv4
         if port.address != EVERY_IPV4:
-            yield "ports6", key, six
+            yield "ports6", key, ipv6
     elif ":" in port.address:
-        yield "ports6_at", f"{port.address} . {key}", six
+        yield "ports6_at", f"{port.address} . {key}", ipv6
     else:
-        yield "ports_at", f"{port.address} . {key}", four
+        yield "ports_at", f"{port.address} . {key}", ipv4
 
 
-def _services(reached: Reached) -> Iterable[Service]:
-    """Return each service that anybody here may call."""
-    every = (each.service for names in reached.values() for each in names)
-    return {(each.deployment, each.workload): each for each in every}.values()
+def _services(allowed: Reached) -> Iterable[Service]:
+    """Return each service that some local workload may call."""
+    services = (each.service for names in allowed.values() for each in names)
+    return {(each.deployment, each.workload): each for each in services}.values()
 
 
-def _shared_out(
-    where: str, key: str, ends: list[str]
+def _buckets(
+    map_name: str, key: str, backends: list[str]
 ) -> Iterator[tuple[str, str, str]]:
-    """Yield which replica has each place of what ``key`` names."""
-    for place in range(PLACES if ends else 0):
-        yield where, f"{key} . {MARK + place}", ends[place % len(ends)]
+    """Yield map entries that assign the buckets of ``key`` to backends in turn."""
+    for bucket in range(PLACES if backends else 0):
+        yield map_name, f"{key} . {MARK + bucket}", backends[bucket % len(backends)]
 
 
-def _lines(
-    verb: str, these: Table, others: Table, *, has_values: bool
+def _diff_commands(
+    verb: str, source: Table, others: Table, *, has_values: bool
 ) -> Iterator[str]:
-    for name, elements in these.items():
+    for name, elements in source.items():
         other = others.get(name, {})
         differing = [(k, v) for k, v in elements.items() if other.get(k) != v]
         if differing:
-            told = ", ".join(
+            listed = ", ".join(
                 f"{k} : {v}" if v and has_values else k for k, v in differing
             )
-            yield f"{verb} element {TABLE} {name} {{ {told} }}\n"
+            yield f"{verb} element {TABLE} {name} {{ {listed} }}\n"

@@ -1,8 +1,8 @@
-"""Who reaches which container: looks at what runs here, tells nftables, writes names.
+"""The network manager: keeps nftables, DNS and hosts files in step with containers.
 
-Every container with an address of ours is in the table before it starts (`admit`), and
-its ports lead to it from then on. What changes later, a health or a manifest, is
-written in the turn that notices it. Whoever empties the table finds it filled again.
+Each container on Tutti's network is added to the table before it starts (`admit`), and
+its ports are forwarded from then on. Later changes of health or manifest are applied in
+the pass that notices them. A flushed table is written again.
 """
 
 import asyncio
@@ -35,232 +35,231 @@ from node.network.surroundings import Surroundings
 from node.network.table import Ear, Reached, Table, Wires
 
 AGAIN_AFTER = 5.0
-"""Seconds until nftables is tried again after it refused."""
+"""Seconds before nftables is tried again after a failure."""
 FREES_WITHIN, FREE_AGAIN = 2.0, 0.1
-"""Seconds that a port may take to be free, and between looks."""
+"""Seconds to wait for a port to become free, and between checks."""
 LEAVES_FOR = 0.2
-"""Seconds between the word that a container goes and its stop signal."""
+"""Seconds between announcing that a container will stop and signalling it."""
 CUT_FOR = 1.0
-"""Seconds until a container without a cable is looked at again."""
+"""Seconds before a container with a missing veth pair is checked again."""
 LOOK_EVERY = 60.0
-"""Seconds between looks at what the device itself asks for names."""
+"""Seconds between checks of the device's own hosts and resolv.conf files."""
 ALIKE = 40
-"""Characters by which a trouble is the same: numbers come behind them."""
+"""Warnings that share this many first characters count as the same; numbers follow."""
 DEVICE_HOSTS = Path("/etc/hosts")
 RESOLVERS = (Path("/etc/resolv.conf"), Path("/run/systemd/resolve/resolv.conf"))
 SOCKETS = Path("/proc/net")
 LOOPBACK = "127.0.0.1"
 
 Known = Mapping[str, Names]
-"""Container → what it may call."""
+"""Container name → the services that it may call."""
 
 
 class View(Struct, frozen=True, kw_only=True):
-    """What a connection of a container has to do with."""
+    """The data needed to diagnose a container's connections."""
 
     plug: Plug | None
     """None for a container on Podman's network."""
     table: Table
     devices: Mapping[str, str]
-    """Neighbours' names by how addresses of their containers begin: ``240.0.5``."""
+    """Device names by subnet prefix, such as ``240.0.5``."""
 
 
 class Traffic:
-    """One device's part of it."""
+    """Applies load balancing, network policy and DNS for this device's containers."""
 
     def __init__(
-        self, agent: Agent, runtime: PodmanRuntime, woken: asyncio.Event
+        self, agent: Agent, runtime: PodmanRuntime, wake: asyncio.Event
     ) -> None:
-        """Touch nothing yet; ``woken`` is set after each look at the containers."""
+        """``wake`` is set each time the containers have been inspected."""
         self._agent = agent
         self._runtime = runtime
-        self._cables = runtime.cables
-        self._woken = woken
+        self._veths = runtime.cables
+        self._wake = wake
         self._firewall = Firewall()
-        self._is_whole = False
-        """Whether the table is as we wrote it."""
+        self._is_loaded = False
+        """Whether the table is still as it was last written."""
         self._starting: dict[str, Plug] = {}
-        """By the key of what is being done to each."""
-        self._leaving: frozenset[str] = frozenset()
+        """Containers that are starting, by the key of the action in progress."""
+        self._draining: frozenset[str] = frozenset()
         """Names of containers that are being stopped."""
-        self._cut: frozenset[str] = frozenset()
-        """Names of running containers whose cable was gone when we looked."""
-        self._ears: tuple[Ear, ...] = ()
-        self._trouble = ""
+        self._missing_veth: frozenset[str] = frozenset()
+        """Names of running containers that had no veth pair at the last check."""
+        self._function_ports: tuple[Ear, ...] = ()
+        self._warning = ""
         self._lock = asyncio.Lock()
-        self._abroad: Surroundings | None = None
+        self._overlay: Surroundings | None = None
         self._written: Known = {}
         self._resolver = Resolver()
-        self._known: tuple[int, dict[tuple[str, str], Names]] = (-1, {})
-        """Revision of the documents, and what each workload may call by them."""
+        self._allowed_cache: tuple[int, dict[tuple[str, str], Names]] = (-1, {})
+        """Ledger revision, and the services that each workload may call under it."""
 
     async def open(self, hooks: Path) -> None:
-        """See that no container starts without the table; ``hooks`` is Podman's folder.
+        """Create the table before any container starts; ``hooks`` is Podman's folder.
 
-        One that an earlier start of the daemon left is kept until the containers are
-        known: they go on serving. Without any, they get Podman's own network, as ever.
+        A table left by the previous daemon is kept until the containers are known, so
+        they keep serving. Without a table, containers use Podman's own network.
         """
-        called = hooks / hook.NAME
+        hook_file = hooks / hook.NAME
         try:
-            if not called.exists():
-                raise ConfigError(f"there is no {called}")
+            if not hook_file.exists():
+                raise ConfigError(f"{hook_file} is missing")
             await asyncio.to_thread(self._firewall.open)
         except EdgeError as error:
             problem = f"containers cannot call each other by name: {error}"
             text = f"{problem}; run `edge-node install` again"
             self._agent.tell("weak", "network", text)
             return
-        self._cables.is_ready = True
-        self._listen()
-        interfaces.listen(self._woken.set)
+        self._veths.is_ready = True
+        self._watch_nftables()
+        interfaces.listen(self._wake.set)
 
     def join(self, site: Surroundings) -> None:
-        """Take in what neighbours run, and tell them what runs here."""
-        self._abroad = site
+        """Start exchanging replica addresses with the other devices."""
+        self._overlay = site
 
     async def tunnels(self) -> list[dict[str, object]]:
-        """Return how neighbours are reached, for people."""
-        if self._abroad is None:
+        """Return the status of each tunnel, for display."""
+        if self._overlay is None:
             return []
-        return await asyncio.to_thread(self._abroad.tunnels)
+        return await asyncio.to_thread(self._overlay.tunnels)
 
     def view(self, container: str) -> View:
-        """Return what connections of a container here have to do with."""
-        plug = next((e for e in self._cables.plugs if e.name == container), None)
-        devices = self._abroad.subnets() if self._abroad else {}
-        return View(plug=plug, table=self._firewall.held, devices=devices)
+        endpoint = next((e for e in self._veths.plugs if e.name == container), None)
+        devices = self._overlay.subnets() if self._overlay else {}
+        return View(plug=endpoint, table=self._firewall.held, devices=devices)
 
     async def admit(self, slot: Slot, container: str) -> None:
-        """Let traffic reach a container that is about to start.
+        """Route traffic to a container that is about to start.
 
-        Raises `RuntimeFailure` when that cannot be: then it must not start.
+        Raises `RuntimeFailure` if that fails; the container must not start then.
         """
         names = {each.id: each.name for each in self._agent.here.containers}
         name = names.get(container, container)
-        plug = next((e for e in self._cables.plugs if e.name == name), None)
-        if plug is None:  # on Podman's network, or the device's own
+        endpoint = next((e for e in self._veths.plugs if e.name == name), None)
+        if endpoint is None:  # on Podman's network or the host network
             return
-        if plug.ports:
-            await _refuse_taken(plug)
-        self._starting[slot] = plug
-        self._leaving -= {plug.name}
+        if endpoint.ports:
+            await _wait_for_ports(endpoint)
+        self._starting[slot] = endpoint
+        self._draining -= {endpoint.name}
         await self._refresh(is_fresh=True)
 
     async def dismiss(self, container: str) -> None:
-        """Send no new connection to a container that is about to stop.
+        """Stop sending new connections to a container that is about to stop.
 
-        Neighbours hear of it, and get a moment for that.
+        Waits briefly, so that the announcement reaches the other devices.
         """
         names = {each.id: each.name for each in self._agent.here.containers}
         name = names.get(container, container)
-        plug = next((e for e in self._cables.plugs if e.name == name), None)
-        if plug is None or not self._is_reached_from_afar(plug):
+        endpoint = next((e for e in self._veths.plugs if e.name == name), None)
+        if endpoint is None or not self._has_remote_callers(endpoint):
             return
-        self._leaving |= {name}
-        with suppress(EdgeError):  # it stops all the same
+        self._draining |= {name}
+        with suppress(EdgeError):  # the container is stopped anyway
             await self._refresh(is_fresh=False)
             await asyncio.sleep(LEAVES_FOR)
 
     def welcome(self, container: str) -> None:
-        """Send connections to a container again that was dismissed, if it runs."""
+        """Send connections to a drained container again, if it is still running."""
         names = {each.id: each.name for each in self._agent.here.containers}
-        self._leaving -= {names.get(container, container)}
-        self._woken.set()
+        self._draining -= {names.get(container, container)}
+        self._wake.set()
 
-    def lead(self, ears: tuple[Ear, ...]) -> None:
-        """Send those who call functions of this device to these."""
-        self._ears = ears
+    def lead(self, listeners: tuple[Ear, ...]) -> None:
+        """Route calls to local functions to these listeners."""
+        self._function_ports = listeners
         # The first table has to wait until the containers are known.
-        if self._is_whole or self._lock.locked():
-            self._woken.set()
+        if self._is_loaded or self._lock.locked():
+            self._wake.set()
 
-    def _is_reached_from_afar(self, plug: Plug) -> bool:
-        deployment = self._agent.ledger.deployments.get(plug.deployment)
+    def _has_remote_callers(self, endpoint: Plug) -> bool:
+        deployment = self._agent.ledger.deployments.get(endpoint.deployment)
         workloads = deployment.workloads if deployment else ()
         return any(
-            each.name == plug.workload and policy.is_reached_from_afar(each)
+            each.name == endpoint.workload and policy.is_reached_from_afar(each)
             for each in workloads
         )
 
     async def run(self) -> None:
-        """Follow what changes, until cancelled."""
-        while self._cables.is_ready:
-            within, is_fresh = LOOK_EVERY, False
+        """Apply changes as they happen, until cancelled."""
+        while self._veths.is_ready:
+            timeout, is_fresh = LOOK_EVERY, False
             try:
-                async with asyncio.timeout(within):
-                    await self._woken.wait()
+                async with asyncio.timeout(timeout):
+                    await self._wake.wait()
             except TimeoutError:
                 is_fresh = True
-            self._woken.clear()
+            self._wake.clear()
             try:
                 await self._refresh(is_fresh=is_fresh)
-                await self._replug()
-                self._mind(connections.trouble())
+                await self._repair_veths()
+                self._warn_once(connections.trouble())
             except (EdgeError, OSError) as error:
                 self._agent.tell("failed", "network", str(error))
                 await asyncio.sleep(AGAIN_AFTER)
-                self._woken.set()
+                self._wake.set()
 
-    def _mind(self, trouble: str) -> None:
-        """Tell what is in the way of connections, once."""
-        if trouble and trouble[:ALIKE] != self._trouble[:ALIKE]:
-            self._agent.tell("weak", "network", trouble)
-        self._trouble = trouble
+    def _warn_once(self, warning: str) -> None:
+        if warning and warning[:ALIKE] != self._warning[:ALIKE]:
+            self._agent.tell("weak", "network", warning)
+        self._warning = warning
 
-    def _listen(self) -> None:
+    def _watch_nftables(self) -> None:
         if self._firewall.ears is not None:
             loop = asyncio.get_running_loop()
-            loop.add_reader(self._firewall.ears, self._hear)
+            loop.add_reader(self._firewall.ears, self._on_nftables_change)
 
-    def _hear(self) -> None:
-        """Write everything anew where somebody emptied the tables of this machine."""
-        if self._lock.locked():  # most of it is of our own doing: heard afterwards
+    def _on_nftables_change(self) -> None:
+        """Schedule a full rewrite if another program flushed the tables."""
+        if self._lock.locked():  # mostly our own changes: read them afterwards
             asyncio.get_running_loop().remove_reader(self._firewall.ears or -1)
         elif self._firewall.is_gone():
-            text = "somebody emptied nftables; it is written anew"
+            text = "another program flushed nftables; restoring the rules"
             self._agent.tell("damaged", "network", text)
-            self._is_whole = False
-            self._woken.set()
+            self._is_loaded = False
+            self._wake.set()
 
     async def _refresh(self, *, is_fresh: bool) -> None:
-        """Tell nftables what differs, and containers which names there are.
+        """Apply changes to nftables and to the containers' hosts files.
 
-        ``is_fresh``: also where only the device's own files may have changed.
+        ``is_fresh`` rewrites those files in any case, as the device's own may have
+        changed.
         """
         try:
             async with self._lock:
                 await self._write(is_fresh=is_fresh)
         except EdgeError:
-            self._is_whole = False  # perhaps the table is gone
+            self._is_loaded = False  # perhaps the table is gone
             raise
         finally:
-            self._listen()
+            self._watch_nftables()
 
     async def _write(self, *, is_fresh: bool) -> None:
-        plugs, reached = self._cables.plugs, self._reached()
-        known = {e.name: reached[e.deployment, e.workload] for e in plugs}
-        wires = self._wires(plugs, reached)
-        if self._abroad is not None:
-            wires = await self._abroad.look(wires)
-        wires = self._with_names(wires, known)
-        want = table.wanted(wires)
-        if not self._is_whole:
-            await asyncio.to_thread(self._firewall.load, want)
-            self._is_whole = True
-        alive = self._alive(wires)
-        if not self._firewall.is_quiet(want, alive):
-            await asyncio.to_thread(self._firewall.change, want)
+        endpoints, allowed = self._veths.plugs, self._allowed_services()
+        services = {e.name: allowed[e.deployment, e.workload] for e in endpoints}
+        state = self._snapshot(endpoints, allowed)
+        if self._overlay is not None:
+            state = await self._overlay.look(state)
+        state = self._add_dns_ports(state, services)
+        desired = table.wanted(state)
+        if not self._is_loaded:
+            await asyncio.to_thread(self._firewall.load, desired)
+            self._is_loaded = True
+        alive = self._live_addresses(state)
+        if not self._firewall.is_quiet(desired, alive):
+            await asyncio.to_thread(self._firewall.change, desired)
             await asyncio.to_thread(self._firewall.forget, alive)
-        if is_fresh or known != self._written:
-            await asyncio.to_thread(self._write_names, plugs, known, wires)
-            self._written = known
+        if is_fresh or services != self._written:
+            await asyncio.to_thread(self._write_etc_files, endpoints, services, state)
+            self._written = services
 
-    async def _replug(self) -> None:
-        """Start containers again whose cable somebody removed: it comes with a start.
+    async def _repair_veths(self) -> None:
+        """Restart containers whose veth pair was deleted; a start recreates it.
 
-        One that has just ended has none either, so they are looked at twice.
+        A container that has just exited has none either, so each is checked twice.
         """
-        plugs = {each.name: each for each in self._cables.plugs if each.address}
+        endpoints = {each.name: each for each in self._veths.plugs if each.address}
         here = self._agent.here
         changing = {key.removesuffix(ELDER) for key in here.busy}
         running = (
@@ -269,116 +268,129 @@ class Traffic:
         missing = {
             each.name: each
             for each in running
-            if each.name in plugs and not cables.is_there(plugs[each.name])
+            if each.name in endpoints and not cables.is_there(endpoints[each.name])
         }
-        for name in missing.keys() & self._cut:
+        for name in missing.keys() & self._missing_veth:
             lost = missing.pop(name)
-            reason = "somebody removed its cable"
-            text = f"{lost.slot} starts again: {reason}"
+            reason = "its veth pair was deleted"
+            text = f"restarting {lost.slot}: {reason}"
             self._agent.tell("damaged", "network", text)
             stop = Stop(slot=lost.slot, container=lost.id, reason=reason)
             await self._runtime.perform(stop)
-        self._cut = frozenset(missing)
+        self._missing_veth = frozenset(missing)
         if missing:
-            asyncio.get_running_loop().call_later(CUT_FOR, self._woken.set)
+            asyncio.get_running_loop().call_later(CUT_FOR, self._wake.set)
 
-    def _wires(self, plugs: tuple[Plug, ...], reached: Reached) -> Wires:
+    def _snapshot(self, endpoints: tuple[Plug, ...], allowed: Reached) -> Wires:
         agent, here = self._agent, self._agent.here
         busy = {key.removesuffix(ELDER) for key in here.busy}
         self._starting = {k: v for k, v in self._starting.items() if k in busy}
         running = [each.name for each in here.containers if each.is_running]
         running.sort(reverse=True)
-        by_name = {each.name: each for each in plugs}
-        known = (by_name[name] for name in running if name in by_name)
+        by_name = {each.name: each for each in endpoints}
+        started = (by_name[name] for name in running if name in by_name)
         newer = {each.slot: each for each in agent.replicas()}
-        # After the switch an elder is kept only to go back to.
-        kept = agent.staged.trials.book.elders
-        elders = {e.slot: e for e in agent.older() if not kept[e.slot].is_leaving}
-        healthy = serving(here.containers, here.statuses, newer, elders)
-        self._leaving &= {each.name for each in here.containers if each.is_running}
+        # After the traffic switch, the old (blue) replica is kept only for rollback.
+        retained = agent.staged.trials.book.elders
+        old = {e.slot: e for e in agent.older() if not retained[e.slot].is_leaving}
+        healthy = serving(here.containers, here.statuses, newer, old)
+        self._draining &= {each.name for each in here.containers if each.is_running}
         return Wires(
-            plugs=plugs,
-            published=(*self._starting.values(), *known),
-            healthy=healthy - self._leaving,
-            reached=reached,
-            ears=self._ears,
+            plugs=endpoints,
+            published=(*self._starting.values(), *started),
+            healthy=healthy - self._draining,
+            reached=allowed,
+            ears=self._function_ports,
         )
 
-    def _alive(self, wires: Wires) -> frozenset[str]:
-        """Return the addresses of containers that are there, here and elsewhere."""
-        near = (each.address for each in wires.published)
-        far = ((each.address, *each.others) for each in wires.remotes)
-        own = (LOOPBACK, table.home(wires))
-        return frozenset((*own, *near, *(each for both in far for each in both)))
+    def _live_addresses(self, state: Wires) -> frozenset[str]:
+        """Return the addresses of all existing containers, local and remote."""
+        local = (each.address for each in state.published)
+        remote = ((each.address, *each.others) for each in state.remotes)
+        own = (LOOPBACK, table.home(state))
+        return frozenset((*own, *local, *(each for group in remote for each in group)))
 
-    def _with_names(self, wires: Wires, known: Known) -> Wires:
-        """Return the wires with where DNS is answered, for containers and LAN."""
-        asking = {
-            each.name: for_container(known[each.name])
-            for each in wires.published
-            if each.address and known.get(each.name)
+    def _add_dns_ports(self, state: Wires, services: Known) -> Wires:
+        """Start DNS servers for containers and LAN; add their ports to ``state``."""
+        configs = {
+            each.name: for_container(services[each.name])
+            for each in state.published
+            if each.address and services.get(each.name)
         }
-        lan = for_lan(wires.lan_names) if wires.lan_names else ()
-        ports = self._resolver.serve({*asking.values(), *([lan] if lan else [])})
-        own = {name: ports[words] for name, words in asking.items() if words in ports}
-        return replace(wires, resolvers=own, lan_resolver=ports.get(lan, 0))
+        lan = for_lan(state.lan_names) if state.lan_names else ()
+        ports = self._resolver.serve({*configs.values(), *([lan] if lan else [])})
+        dns_ports = {
+            name: ports[args] for name, args in configs.items() if args in ports
+        }
+        return replace(state, resolvers=dns_ports, lan_resolver=ports.get(lan, 0))
 
-    def _reached(self) -> Mapping[tuple[str, str], Names]:
-        """Return what every workload here may call; kept until documents change."""
+    def _allowed_services(self) -> Mapping[tuple[str, str], Names]:
+        """Return the services each local workload may call (cached)."""
         ledger = self._agent.ledger
-        callers = {(each.deployment, each.workload) for each in self._cables.plugs}
-        # Between its runs a function has no container: its device listens for it.
+        callers = {(each.deployment, each.workload) for each in self._veths.plugs}
+        # A function has no container between runs: the daemon listens for it.
         callers |= {
             (each.deployment, WorkloadName(each.workload.name))
             for each in self._agent.replicas()
             if each.workload.run and each.workload.run.topic
         }
-        if self._known[0] != ledger.revision:
-            self._known = (ledger.revision, {})
-        known = self._known[1]
-        for key in callers - known.keys():
-            known[key] = policy.reached(ledger.deployments, *key)
-        return {key: known[key] for key in callers}
+        if self._allowed_cache[0] != ledger.revision:
+            self._allowed_cache = (ledger.revision, {})
+        cache = self._allowed_cache[1]
+        for key in callers - cache.keys():
+            cache[key] = policy.reached(ledger.deployments, *key)
+        return {key: cache[key] for key in callers}
 
-    def _write_names(self, plugs: tuple[Plug, ...], known: Known, wires: Wires) -> None:
-        device, servers = _text(DEVICE_HOSTS), [*map(_text, RESOLVERS)]
+    def _write_etc_files(
+        self, endpoints: tuple[Plug, ...], services: Known, state: Wires
+    ) -> None:
+        device, servers = (
+            _read_or_empty(DEVICE_HOSTS),
+            [*map(_read_or_empty, RESOLVERS)],
+        )
         documents = self._agent.ledger.deployments
-        for plug in plugs:
-            first = cable.GATE if plug.name in wires.resolvers else ""
-            resolver = names.resolver(*servers, first=first)
-            own = (plug.address, plug.host_name)
-            gate = cable.GATE if plug.address else LOOPBACK
-            further = policy.hosts(documents, plug.deployment, plug.workload)
-            hosts = names.hosts(device, own, gate, known[plug.name], further)
-            self._cables.write(plug, {HOSTS: hosts, RESOLVER: resolver})
+        for endpoint in endpoints:
+            first = cable.GATE if endpoint.name in state.resolvers else ""
+            resolv_conf = names.resolver(*servers, first=first)
+            own = (endpoint.address, endpoint.host_name)
+            gateway = cable.GATE if endpoint.address else LOOPBACK
+            extra_hosts = policy.hosts(
+                documents, endpoint.deployment, endpoint.workload
+            )
+            hosts = names.hosts(
+                device, own, gateway, services[endpoint.name], extra_hosts
+            )
+            self._veths.write(endpoint, {HOSTS: hosts, RESOLVER: resolv_conf})
 
 
-async def _refuse_taken(plug: Plug) -> None:
-    """Raise `RuntimeFailure` where another program has a port that we would take.
+async def _wait_for_ports(endpoint: Plug) -> None:
+    """Raise `RuntimeFailure` if another program keeps using one of the host ports.
 
-    A container on Podman's network, as earlier releases made them, still has its ports
-    for a moment after its end.
+    A container on Podman's network, as earlier releases created them, holds its ports
+    for a moment after it exits.
     """
     clock = asyncio.get_running_loop().time
-    until = clock() + FREES_WITHIN
-    while taken := await asyncio.to_thread(_taken, plug):
-        if clock() > until:
-            problem = f"cannot start {plug.slot}: port {taken}"
-            raise RuntimeFailure(f"{problem} is taken by another program here")
+    deadline = clock() + FREES_WITHIN
+    while taken := await asyncio.to_thread(_port_in_use, endpoint):
+        if clock() > deadline:
+            problem = f"cannot start {endpoint.slot}: port {taken}"
+            raise RuntimeFailure(
+                f"{problem} is in use by another program on this device"
+            )
         await asyncio.sleep(FREE_AGAIN)
 
 
-def _taken(plug: Plug) -> str:
-    """Return a port of it that somebody listens on, "" for none."""
-    found = (
+def _port_in_use(endpoint: Plug) -> str:
+    """Return one of the container's host ports that is in use, or ""."""
+    conflicts = (
         ports.spelled(each)
         for each in facts.taken_ports(SOCKETS, ())
-        if any(ports.clash(each, own) for own in plug.ports)
+        if any(ports.clash(each, own) for own in endpoint.ports)
     )
-    return next(found, "")
+    return next(conflicts, "")
 
 
-def _text(path: Path) -> str:
+def _read_or_empty(path: Path) -> str:
     try:
         return path.read_text(encoding="utf-8", errors="replace")
     except OSError:

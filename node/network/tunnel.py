@@ -1,7 +1,7 @@
-"""One WireGuard interface to all neighbours: the kernel's, or a program's.
+"""One WireGuard interface to all peers, in the kernel or through wireguard-go.
 
-Nothing is set up before some container here has to do with another device. Keys and
-numbers come from signed documents, so a lying hub leads no traffic astray.
+It is created only when a local container needs another device. Keys and subnet numbers
+come from signed documents, so a compromised hub cannot divert traffic.
 """
 
 import base64
@@ -16,69 +16,76 @@ from node.network import abroad, programs
 from node.network.abroad import TunnelEnd
 
 NAMED = "wgt"
-"""How its name begins, for the table; the rest makes it one of its own on a machine
-that has several devices, as a lab is."""
+"""The nftables rules match this prefix.
+
+The rest of the name is unique per device, because a lab runs several devices on one
+machine.
+"""
 NAME_MAX = 13
 MTU = "1420"
 EVERYONE = "240.0.0.0/7"
-"""Containers, and services: those that have no replica here are at other sites."""
+"""Container and service addresses. Services without a local replica are at other sites.
+"""
 KEPT_OPEN = 25
-"""Seconds between two signs of life to a relay: routers forget who is silent."""
+"""Seconds between keepalives to a relay, so that NAT routers keep the mapping."""
 DUMPED = 7
-"""Words of a neighbour's line that we read."""
+"""Number of fields read from a peer's line in ``wg show … dump``."""
 
 
 class Heard(Struct, frozen=True, kw_only=True):
-    """What came through a tunnel, as WireGuard counts it."""
+    """WireGuard's statistics for one peer."""
 
     device: str
     endpoint: str = ""
-    """Where the other one was heard last, with its port."""
+    """The peer's last known address and port."""
     at: int = 0
-    """Of the last handshake, in seconds since 1970; 0 for never."""
+    """Unix time in seconds, or 0 for never."""
     received: int = 0
     sent: int = 0
 
 
 class Tunnel:
-    """This device's end; call it from a thread."""
+    """This device's WireGuard interface. Its methods block: use a thread."""
 
     def __init__(self, device: str, key: bytes, port: int) -> None:
-        """Touch nothing yet; ``key`` is our private one, ``port`` is UDP's."""
+        """``key`` is this device's private key, ``port`` the UDP listen port."""
         self.name = f"{NAMED}{device.rpartition('-')[2]}"[:NAME_MAX]
         self._key = key
         self._port = port
-        self._held: tuple[int, tuple[TunnelEnd, ...]] | None = None
+        self._applied: tuple[int, tuple[TunnelEnd, ...]] | None = None
 
     def connect(self, number: int, links: tuple[TunnelEnd, ...]) -> None:
-        """Have a tunnel to each of these; raise `RuntimeFailure` where that fails.
+        """Configure a tunnel to each peer; raise `RuntimeFailure` on failure.
 
-        ``number`` is our own. What is so already is left alone.
+        ``number`` is this device's subnet number. An unchanged configuration is
+        skipped.
         """
-        is_there = Path("/proc/sys/net/ipv4/conf", self.name).exists()
-        if is_there and self._held == (number, links):
+        exists = Path("/proc/sys/net/ipv4/conf", self.name).exists()
+        if exists and self._applied == (number, links):
             return
-        if not is_there:
-            self._make()
+        if not exists:
+            self._create()
         programs.call(
             "wg", "syncconf", self.name, "/dev/stdin", text=self._config(links)
         )
-        if self._held is None or self._held[0] != number:
+        if self._applied is None or self._applied[0] != number:
             programs.call("ip", "-4", "address", "flush", "dev", self.name)
-        own = f"{abroad.subnet(number)}1"
-        programs.call("ip", "address", "replace", f"{own}/32", "dev", self.name)
+        address = f"{abroad.subnet(number)}1"
+        programs.call("ip", "address", "replace", f"{address}/32", "dev", self.name)
         programs.call("ip", "link", "set", self.name, "mtu", MTU, "up")
-        programs.call("ip", "route", "replace", EVERYONE, "dev", self.name, "src", own)
-        self._held = (number, links)
+        programs.call(
+            "ip", "route", "replace", EVERYONE, "dev", self.name, "src", address
+        )
+        self._applied = (number, links)
 
     def ends(self) -> tuple[Heard, ...]:
-        """Return how each neighbour was heard; nothing where there is no tunnel."""
-        if self._held is None:
+        """Return statistics for each peer, or nothing before the first `connect`."""
+        if self._applied is None:
             return ()
-        said = programs.run("wg", "show", self.name, "dump").stdout.decode()
-        return heard(said, self._held[1])
+        dump = programs.run("wg", "show", self.name, "dump").stdout.decode()
+        return heard(dump, self._applied[1])
 
-    def _make(self) -> None:
+    def _create(self) -> None:
         with suppress(RuntimeFailure):
             programs.call("ip", "link", "add", self.name, "type", "wireguard")
             return
@@ -92,10 +99,10 @@ class Tunnel:
         key = base64.b64encode(self._key).decode()
         lines = ["[Interface]", f"PrivateKey = {key}", f"ListenPort = {self._port}"]
         for each in links:
-            public = _spelled(each.key)
-            # Of another site we know the device that leads there, and no container.
-            near = "1/32" if each.port else "0/24"
-            allowed = [f"{abroad.subnet(each.number)}{near}", *each.services]
+            public = _wireguard_key(each.key)
+            # At another site, only the gateway is addressed, never a container.
+            suffix = "1/32" if each.port else "0/24"
+            allowed = [f"{abroad.subnet(each.number)}{suffix}", *each.services]
             lines += ["[Peer]", f"PublicKey = {public}"]
             lines.append(f"AllowedIPs = {', '.join(allowed)}")
             if address := each.address:
@@ -107,32 +114,33 @@ class Tunnel:
 
 
 def heard(dump: str, links: Iterable[TunnelEnd]) -> tuple[Heard, ...]:
-    """Return what ``wg show … dump`` says of these neighbours.
+    """Parse the output of ``wg show … dump`` for these peers.
 
-    After a line of our own: key, shared key, endpoint, addresses, handshake, bytes.
+    The first line describes the interface. Each other line has the public key,
+    preshared key, endpoint, allowed IPs, last handshake and byte counts of a peer.
     """
     lines = (line.split("\t") for line in dump.splitlines()[1:])
-    known = {words[0]: words for words in lines if len(words) >= DUMPED}
-    found = []
+    by_key = {fields[0]: fields for fields in lines if len(fields) >= DUMPED}
+    stats = []
     for each in links:
-        words = known.get(_spelled(each.key))
-        if words is None:
-            found.append(Heard(device=each.device))
+        fields = by_key.get(_wireguard_key(each.key))
+        if fields is None:
+            stats.append(Heard(device=each.device))
             continue
-        at, received, sent = map(int, words[4:DUMPED])
-        endpoint = "" if words[2] == "(none)" else words[2]
-        found.append(
+        handshake, received, sent = map(int, fields[4:DUMPED])
+        endpoint = "" if fields[2] == "(none)" else fields[2]
+        stats.append(
             Heard(
                 device=each.device,
                 endpoint=endpoint,
-                at=at,
+                at=handshake,
                 received=received,
                 sent=sent,
             )
         )
-    return tuple(found)
+    return tuple(stats)
 
 
-def _spelled(key: str) -> str:
-    """Return a key of ours as WireGuard writes it."""
+def _wireguard_key(key: str) -> str:
+    """Convert a key from unpadded base64url to WireGuard's base64."""
     return base64.b64encode(base64.urlsafe_b64decode(f"{key}=")).decode()

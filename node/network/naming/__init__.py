@@ -1,1 +1,1 @@
-"""Open this to change which names containers and the LAN know, and how they ask."""
+"""Service discovery: /etc/hosts and DNS for containers and the LAN."""

@@ -1,4 +1,4 @@
-"""Addresses of names, looked up beside everything else: DNS may take its time."""
+"""Resolve a host name in the background, so that slow DNS blocks nothing."""
 
 import asyncio
 import ipaddress
@@ -6,44 +6,44 @@ import socket
 from collections.abc import Callable
 
 AGAIN_AFTER = 50.0
-"""Seconds; whoever needs an address asks for it once a minute at least."""
+"""Seconds. Callers ask for the address at least once a minute."""
 
 
 class Lookup:
-    """What one name stands for; the last answer holds while there is no newer one."""
+    """The address of one host name. The last result is kept until a new one arrives."""
 
-    def __init__(self, found: Callable[[], None]) -> None:
-        """Know none yet; ``found`` is called when an address is another one."""
-        self._found = found
-        self._asked: tuple[str, float] = ("", 0.0)
-        self._known: tuple[str, str] = ("", "")
+    def __init__(self, on_change: Callable[[], None]) -> None:
+        """``on_change`` is called when the address changes."""
+        self._on_change = on_change
+        self._last_query: tuple[str, float] = ("", 0.0)
+        self._cached: tuple[str, str] = ("", "")
 
     def address(self, host: str) -> str:
-        """Return the address of a host, "" while nobody knows one."""
+        """Return the address of a host, or "" if it is not resolved yet."""
         if not host or _is_address(host):
             return host
         loop = asyncio.get_running_loop()
-        before, at = self._asked
-        if before != host or loop.time() - at > AGAIN_AFTER:
-            self._asked = (host, loop.time())
-            asked = loop.run_in_executor(None, _look_up, host)
-            asked.add_done_callback(self._take)
-        return self._known[1] if self._known[0] == host else ""
+        last_host, queried_at = self._last_query
+        if last_host != host or loop.time() - queried_at > AGAIN_AFTER:
+            self._last_query = (host, loop.time())
+            query = loop.run_in_executor(None, _resolve, host)
+            query.add_done_callback(self._store_result)
+        return self._cached[1] if self._cached[0] == host else ""
 
-    def _take(self, asked: "asyncio.Future[tuple[str, str]]") -> None:
-        known = ("", "") if asked.cancelled() else asked.result()
-        if known[1] and known[0] == self._asked[0] and known != self._known:
-            self._known = known
-            self._found()
+    def _store_result(self, query: "asyncio.Future[tuple[str, str]]") -> None:
+        result = ("", "") if query.cancelled() else query.result()
+        if result[1] and result[0] == self._last_query[0] and result != self._cached:
+            self._cached = result
+            self._on_change()
 
 
-def _look_up(host: str) -> tuple[str, str]:
-    """Return a host with its address, "" where nobody knows one."""
+def _resolve(host: str) -> tuple[str, str]:
+    """Return the host and its address, which is "" if the lookup fails."""
     try:
-        found = socket.getaddrinfo(host, None, type=socket.SOCK_DGRAM)
+        results = socket.getaddrinfo(host, None, type=socket.SOCK_DGRAM)
     except OSError:
         return host, ""
-    return host, str(found[0][4][0])
+    return host, str(results[0][4][0])
 
 
 def _is_address(host: str) -> bool:

@@ -1,11 +1,11 @@
-"""DNS for programs that ask nothing else: dnsmasq tells who may be called.
+"""DNS service discovery with dnsmasq, for programs that ignore /etc/hosts.
 
-It answers everybody alike, and a container is told no other names than its own. So each
-set of names has a process of its own (1.5 MB), and nftables leads a container to it.
-What is no service's name is asked where the device itself asks. Another one answers the
-LAN, where an operator wants that.
+dnsmasq gives all clients the same answers, but a container may see only its own
+services. So each set of names gets its own process (1.5 MB), and nftables routes each
+container to the right one. Other queries are forwarded to the device's DNS servers. One
+more process answers the LAN if an operator enables that.
 
-Nothing rests on it: whoever reads /etc/hosts needs no DNS.
+dnsmasq is optional: programs that read /etc/hosts work without it.
 """
 
 import shutil
@@ -22,54 +22,53 @@ from node.network.programs import PATH
 from node.network.table import ASKED_AT
 
 Names = tuple[Name, ...]
-"""What one container may call, sorted."""
+"""The names that one container may call, sorted."""
 Words = tuple[str, ...]
-"""What dnsmasq is told: no two of them are told the same."""
+"""The arguments of one dnsmasq process. They also identify the process."""
 OPTIONS = (
-    "--no-daemon",  # nor another user: the daemon may not give its own up
+    "--no-daemon",  # also keeps the user ID, which the daemon may not change
     "--conf-file=/dev/null",
     "--no-hosts",
     f"--local=/{DOMAIN}/",
-    "--dns-loop-detect",  # the device may ask a container that asks us
+    "--dns-loop-detect",  # the device's DNS server may be a container that queries us
 )
 FOR_CONTAINERS = ("--bind-interfaces", f"--listen-address={ASKED_AT}")
 FOR_LAN = ("--bind-dynamic", "--local-service")
-"""Whoever is on a network of this device is answered, and nobody beyond it."""
+"""Answer only clients on a network that this device is attached to."""
 ENDS_WITH_US = ("setpriv", "--pdeathsig", "TERM", "--")
 
 
 class _Server(Struct):
-    """One process, and where it listens."""
+    """A dnsmasq process and its port."""
 
     process: subprocess.Popen[bytes]
     port: int
 
 
 class Resolver:
-    """All of them; call it from the main thread, whose end is theirs."""
+    """All dnsmasq processes. Use it from the main thread: they exit with it."""
 
     def __init__(self) -> None:
-        """Start nothing yet."""
         self._servers: dict[Words, _Server] = {}
 
-    def serve(self, wanted: Iterable[Words]) -> dict[Words, int]:
-        """Have one for each of these; return the ports, none without dnsmasq."""
+    def serve(self, configs: Iterable[Words]) -> dict[Words, int]:
+        """Run one process per config; return their ports (none without dnsmasq)."""
         program = shutil.which("dnsmasq", path=PATH)
-        kept = set(wanted) if program else set()
-        for words in self._servers.keys() - kept:
-            self._servers.pop(words).process.terminate()
-        for words in kept:
-            server = self._servers.get(words)
+        desired = set(configs) if program else set()
+        for args in self._servers.keys() - desired:
+            self._servers.pop(args).process.terminate()
+        for args in desired:
+            server = self._servers.get(args)
             if server is None or server.process.poll() is not None:
                 with suppress(OSError):
-                    self._servers[words] = _start(str(program), words)
-        return {words: each.port for words, each in self._servers.items()}
+                    self._servers[args] = _start(str(program), args)
+        return {args: each.port for args, each in self._servers.items()}
 
 
-def _start(program: str, words: Words) -> _Server:
+def _start(program: str, args: Words) -> _Server:
     port = _free_port()
     process = subprocess.Popen(
-        (*ENDS_WITH_US, program, *OPTIONS, f"--port={port}", *words),
+        (*ENDS_WITH_US, program, *OPTIONS, f"--port={port}", *args),
         stdin=subprocess.DEVNULL,
         stdout=subprocess.DEVNULL,
         stderr=subprocess.DEVNULL,
@@ -78,19 +77,22 @@ def _start(program: str, words: Words) -> _Server:
 
 
 def for_container(names: Names) -> Words:
-    """Return what a container is told: names, and ``_5432._tcp.db.shop.internal``."""
+    """Return arguments for a container's names and SRV records.
+
+    An SRV record looks like ``_5432._tcp.db.shop.internal``.
+    """
     return (*FOR_CONTAINERS, *_records(names))
 
 
 def for_lan(names: LanNames) -> Words:
-    """Return what the LAN is told: name → addresses, and SRV records of its ports."""
-    found = [*FOR_LAN]
+    """Return arguments for the LAN's address and SRV records."""
+    args = [*FOR_LAN]
     for name, (addresses, ports) in names.items():
-        found += [f"--host-record={name},{each}" for each in addresses]
+        args += [f"--host-record={name},{each}" for each in addresses]
         for port in ports:
             number = port.partition(".")[0].removeprefix("_")
-            found.append(f"--srv-host={port}.{name},{name},{number}")
-    return tuple(found)
+            args.append(f"--srv-host={port}.{name},{name},{number}")
+    return tuple(args)
 
 
 def _records(names: Names) -> Iterator[str]:
