@@ -1,7 +1,7 @@
-"""`edge-hub install` and `uninstall`: a machine becomes the hub of a fleet, or no more.
+"""`edge-hub install` and `edge-hub uninstall`: set up or remove the hub service.
 
-What a hub needs is data for `edge.install.steps`. Its keys are made before it starts,
-so a second run finds them, and never makes others.
+`edge.install.steps` plans the work. The hub's keys are created before the service
+starts, so a second run finds them and never replaces them.
 """
 
 import shutil
@@ -21,13 +21,13 @@ from hub.settings import EVERYWHERE, LOOPBACK, STATE, Settings
 PROGRAM, UNIT = "edge-hub", "edge-hub.service"
 UNITS = Path(__file__).parent / "systemd"
 PRIVATE = Path("/var/lib/private")
-"""Where systemd keeps the state of a service whose user exists only while it runs."""
+"""Where systemd keeps the state of a service with ``DynamicUser=``."""
 ANSWERS_WITHIN, LOOK_EVERY = 60.0, 0.2
-"""Seconds that a person waits for the hub to listen."""
+"""Seconds to wait for the hub to listen, and between attempts."""
 
 
 class Setup(Struct, frozen=True, kw_only=True):
-    """What was asked for; ``begin`` makes the hub's keys where there are none."""
+    """Options of the command; ``initialise`` creates the hub's keys and database."""
 
     settings: Settings
     begin: Callable[[], object]
@@ -36,33 +36,35 @@ class Setup(Struct, frozen=True, kw_only=True):
     is_json: bool = False
 
 
-def install(wish: Setup) -> None:
-    """Set the machine up, make the hub, start it, and wait until it answers."""
-    if wish.settings.state != STATE:
-        raise ConfigError(f"cannot install a hub in {wish.settings.state}: use {STATE}")
+def install(options: Setup) -> None:
+    """Set up the machine, initialise and start the hub, and wait until it listens."""
+    if options.settings.state != STATE:
+        raise ConfigError(
+            f"cannot install a hub in {options.settings.state}: use {STATE}"
+        )
     machine.need_extra("hub")
     machine.need_open(machine.home(PROGRAM), PROGRAM)
-    needs = _needs()
-    left = steps.plan(needs, machine.look(needs))
+    needs = _requirements()
+    pending = steps.plan(needs, machine.look(needs))
     is_new = not identity.exists(STATE)
-    made = f"make the hub's keys and database in {STATE}"
-    starts = tuple(each for each in left if isinstance(each, steps.Start))
-    before = tuple(each for each in left if each not in starts)
-    if wish.is_dry:
-        keys = (made,) if is_new else ()
-        run.show((*before, *keys, *starts), as_json=wish.is_json)
+    init_step = f"create the hub's keys and database in {STATE}"
+    starts = tuple(each for each in pending if isinstance(each, steps.Start))
+    before = tuple(each for each in pending if each not in starts)
+    if options.is_dry:
+        keys = (init_step,) if is_new else ()
+        run.show((*before, *keys, *starts), as_json=options.is_json)
         return
     machine.need_root("install a hub")
-    run.carry_out(before, is_sure=wish.is_sure)
+    run.carry_out(before, is_sure=options.is_sure)
     if is_new:
-        run.tell(made)
-        wish.begin()
+        run.tell(init_step)
+        options.begin()
     run.carry_out(starts, is_sure=True)
     if machine.IS_RUN.exists():
-        _wait(wish.settings)
+        _wait_until_listening(options.settings)
 
 
-def _needs() -> Needs:
+def _requirements() -> Needs:
     home = machine.home(PROGRAM)
     text = steps.placed((UNITS / UNIT).read_text(), home)
     return Needs(
@@ -73,40 +75,42 @@ def _needs() -> Needs:
     )
 
 
-def _wait(settings: Settings) -> None:
-    place = settings.api
-    host = LOOPBACK[1] if place.host in EVERYWHERE else place.host
-    until = time.monotonic() + ANSWERS_WITHIN
+def _wait_until_listening(settings: Settings) -> None:
+    api = settings.api
+    host = LOOPBACK[1] if api.host in EVERYWHERE else api.host
+    deadline = time.monotonic() + ANSWERS_WITHIN
     while True:
         try:
-            socket.create_connection((host, place.port), LOOK_EVERY).close()
+            socket.create_connection((host, api.port), LOOK_EVERY).close()
         except OSError as error:
-            if time.monotonic() < until:
+            if time.monotonic() < deadline:
                 time.sleep(LOOK_EVERY)
                 continue
-            last = machine.do("journalctl", "-u", UNIT, "-n", "1", "-o", "cat").strip()
-            problem = f"cannot reach the hub at {host}:{place.port}: {last or error}"
+            last_log = machine.do(
+                "journalctl", "-u", UNIT, "-n", "1", "-o", "cat"
+            ).strip()
+            problem = f"cannot reach the hub at {host}:{api.port}: {last_log or error}"
             raise Unreachable(f"{problem}; see `journalctl -u {UNIT}`") from error
         return
 
 
-def uninstall(wish: Setup, *, purge: bool) -> None:
-    """Take back what `install` did; ``purge`` also removes the hub's keys and data."""
-    needs = _needs()
-    left = steps.undo(needs, machine.look(needs))
-    gone = f"remove the hub's keys and database in {STATE}"
-    if wish.is_dry:
-        run.show((*left, *((gone,) if purge else ())), as_json=wish.is_json)
+def uninstall(options: Setup, *, purge: bool) -> None:
+    """Undo `install`; ``purge`` also removes the hub's keys and data."""
+    needs = _requirements()
+    pending = steps.undo(needs, machine.look(needs))
+    purge_step = f"remove the hub's keys and database in {STATE}"
+    if options.is_dry:
+        run.show((*pending, *((purge_step,) if purge else ())), as_json=options.is_json)
         return
     machine.need_root("uninstall")
     question = f"Remove the hub's keys in {STATE}? Without a backup they are lost."
-    if purge and not wish.is_sure and not run.agrees(question):
-        raise ConfigError("cannot go on without a yes; nothing was changed")
-    run.carry_out(left, is_sure=True)
+    if purge and not options.is_sure and not run.agrees(question):
+        raise ConfigError("cannot continue without confirmation; nothing was changed")
+    run.carry_out(pending, is_sure=True)
     if not purge:
-        run.tell(f"{STATE} stays; --purge removes it")
+        run.tell(f"kept {STATE}; use --purge to remove it")
         return
-    run.tell(gone)
+    run.tell(purge_step)
     if STATE.is_symlink():
         STATE.unlink()
     for folder in (STATE, PRIVATE / STATE.name):

@@ -1,6 +1,6 @@
-"""Open this to change how `edge-hub install` and `edge-node install` set machines up.
+"""Shared code of `edge-hub install` and `edge-node install`.
 
-`hub.install` and `node.boot.install` say what their program needs; `steps` compares
-that with the machine, `machine` looks at it and carries steps out. A second run does
-what is still missing, whatever ended the first one.
+`hub.install` and `node.boot.install` list their program's requirements. `steps`
+compares them with the machine's state, and `system` inspects the machine and performs
+the steps. Installing is idempotent: a second run does whatever is still missing.
 """

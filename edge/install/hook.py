@@ -1,26 +1,26 @@
-"""How Podman is told to join containers to their device: one file in a folder it reads.
+"""The OCI hook file that makes Podman create a container's veth pair.
 
-Standard library only: every command of a device imports it.
+Standard library only, because every `edge-node` command imports it.
 """
 
 import json
 
 ADDRESS = "tutti.address"
-"""The annotation that a container's address is in, and by which the hook is called."""
+"""The annotation that holds a container's address and triggers the hook."""
 FOLDER = "/usr/share/containers/oci/hooks.d"
-"""Where every Podman looks for programs to call."""
+"""The directory in which every Podman version looks for hooks."""
 NAME = "tutti.json"
 SCRIPT = "node/containers/network/cable.sh"
-"""Where the program is below the folder that our packages are in."""
+"""Path of the hook script, relative to site-packages."""
 
 
 def definition(site: str = __file__.rpartition("/edge/")[0]) -> str:
-    """Return the text of `NAME`; ``site`` is the folder that our packages are in."""
-    wanted = {
+    """Return the hook's JSON file; ``site`` is the site-packages directory."""
+    config = {
         "version": "1.0.0",
-        # By its shell: not every way to install keeps a file executable.
+        # Run through sh, because some installers drop the executable bit.
         "hook": {"path": "/bin/sh", "args": ["sh", f"{site}/{SCRIPT}"]},
         "when": {"annotations": {f"^{ADDRESS.replace('.', '[.]')}$": "."}},
         "stages": ["createRuntime"],
     }
-    return json.dumps(wanted, indent=2) + "\n"
+    return json.dumps(config, indent=2) + "\n"

@@ -1,6 +1,6 @@
-"""This machine, for `edge.install.steps`: looked at, and changed a step at a time.
+"""Inspect this machine and perform the steps that `edge.install.steps` plans.
 
-Standard library only: a device sets itself up with it.
+Standard library only, because a device installs itself with it.
 """
 
 import os
@@ -35,71 +35,71 @@ from edge.install.steps import (
 PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 LOCAL = "/usr/local/bin"
 HELPERS = ("/usr/lib/podman", "/usr/libexec/podman")
-"""Where Podman keeps programs that only it starts."""
-HIDDEN = ("/home", "/root", "/run/user", "/tmp", "/var/tmp")  # noqa: S108 - compared
-"""What our units hide from our programs: nothing of ours can be started from there."""
+"""Directories of the helper programs that only Podman starts."""
+HIDDEN = ("/home", "/root", "/run/user", "/tmp", "/var/tmp")  # noqa: S108
+"""Directories that the units' sandbox hides, so no service can start from them."""
 FILE_MAX = 1024 * 1024  # bytes; units and settings have a few thousand
 IS_RUN = Path("/run/systemd/system")
-"""There where systemd runs; in a root file system alone, units wait for a boot."""
+"""Exists while systemd is running. In a chroot, units start at the next boot."""
 STARTED = frozenset({"active", "activating", "reloading"})
 HALF = frozenset({"half-installed", "unpacked", "half-configured"})
-"""States of a package whose installation was interrupted."""
+"""The dpkg states of a package whose installation was interrupted."""
 SAID_MAX = 400
 SERVICE_TIMEOUT = 60  # seconds
 
 
 def need_root(verb: str) -> None:
-    """Raise `ConfigError` unless this process may change the machine."""
+    """Raise `ConfigError` unless this process runs as root."""
     if os.geteuid() != 0:
         raise ConfigError(f"cannot {verb} without root: run it again with sudo")
 
 
 def need_extra(name: str) -> None:
-    """Raise `ConfigError` where a service would end for want of Python packages."""
-    if said := programs.lacking(name):
-        raise ConfigError(f"cannot install: {said}")
+    """Raise `ConfigError` if a Python package of this pip extra is missing."""
+    if advice := programs.lacking(name):
+        raise ConfigError(f"cannot install: {advice}")
 
 
 def home(program: str) -> str:
-    """Return the environment that our programs are in, as a unit has to name it.
+    """Return the path of the Python environment that ``program`` is installed in.
 
-    Raises `ConfigError` where no unit could start them.
+    Raises `ConfigError` if a systemd unit could not start it from there.
     """
-    found = Path(sys.prefix)
-    if not (found / "bin" / program).exists():  # installed for the system's own Python
-        found = Path(sys.argv[0]).absolute().parents[1]
-    for place in (found, Path(sys.executable).resolve()):
-        if any(place.is_relative_to(each) for each in HIDDEN):
-            problem = f"cannot run a service from {place}: units hide that folder"
-            advice = f"make the environment {steps.HOME}, with the system's Python"
+    prefix = Path(sys.prefix)
+    if not (prefix / "bin" / program).exists():  # installed for the system's own Python
+        prefix = Path(sys.argv[0]).absolute().parents[1]
+    for path in (prefix, Path(sys.executable).resolve()):
+        if any(path.is_relative_to(each) for each in HIDDEN):
+            problem = f"cannot run a service from {path}: systemd units hide it"
+            advice = f"install into a venv at {steps.HOME}, using the system's Python"
             raise ConfigError(f"{problem}; {advice}")
-    return str(found)
+    return str(prefix)
 
 
-def need_open(place: str, program: str) -> None:
-    """Raise `ConfigError` where a service with a user of its own could not start.
+def need_open(venv: str, program: str) -> None:
+    """Raise `ConfigError` if a non-root service could not run ``program``.
 
-    Whoever installs with a strict umask gets an environment that is root's alone.
+    An environment that was installed with a strict umask is readable only by root.
     """
-    path = Path(place) / "bin" / program
-    for each in (path, *path.parents, Path(place) / "lib"):
+    path = Path(venv) / "bin" / program
+    for each in (path, *path.parents, Path(venv) / "lib"):
         if not each.stat().st_mode & stat.S_IXOTH:
-            problem = f"cannot run a service from {place}: others may not read {each}"
-            raise ConfigError(f"{problem}; run `chmod -R go+rX {place}`")
+            problem = f"cannot run a service from {venv}: {each} is not world-readable"
+            raise ConfigError(f"{problem}; run `chmod -R go+rX {venv}`")
 
 
-def links(program: str, place: str) -> dict[str, str]:
-    """Return the link that people need to find a program of the environment."""
-    path, target = Path(LOCAL) / program, Path(place) / "bin" / program
+def links(program: str, venv: str) -> dict[str, str]:
+    """Return the symlink that puts ``program`` on the PATH, if one is needed."""
+    path, target = Path(LOCAL) / program, Path(venv) / "bin" / program
     for folder in PATH.split(":"):
-        found = Path(folder) / program
-        if found != path and found.exists() and found.samefile(target):
+        candidate = Path(folder) / program
+        if candidate != path and candidate.exists() and candidate.samefile(target):
             return {}
     return {str(path): str(target)}
 
 
 def look(needs: Needs) -> Present:
-    """Return what the machine has of what is needed."""
+    """Return the machine's current state for these requirements."""
     units = [each.path for each in needs.units]
     paths = [
         *(each.path for each in needs.files),
@@ -109,41 +109,47 @@ def look(needs: Needs) -> Present:
             for name in units
         ),
     ]
-    every = (*needs.shared, *needs.starts)
+    services = (*needs.shared, *needs.starts)
     return Present(
         missing=missing(needs.packages),
-        files={path: found for path in paths if (found := _file(path))},
-        links={path: _target(path) for path in needs.links},
-        started=frozenset(each for each in every if _is_started(each)),
+        files={path: file for path in paths if (file := _read_file(path))},
+        links={path: _link_target(path) for path in needs.links},
+        started=frozenset(each for each in services if _is_started(each)),
     )
 
 
 def missing(packages: Mapping[str, tuple[str, ...]]) -> tuple[str, ...]:
-    """Return packages that are not there, or only by half after a power cut."""
-    half = _half(packages)
+    """Return the packages that are absent, or half-installed after a power cut."""
+    interrupted = _half_installed(packages)
     return tuple(
         name
-        for name, brings in packages.items()
-        if name in half or not any(map(_is_there, brings))
+        for name, markers in packages.items()
+        if name in interrupted or not any(map(_exists, markers))
     )
 
 
-def _half(packages: Iterable[str]) -> set[str]:
+def _half_installed(packages: Iterable[str]) -> set[str]:
     if shutil.which("dpkg-query", path=PATH) is None:
         return set()
-    shape = "${db:Status-Status} ${Package}\n"
-    done = _call("dpkg-query", "-W", "-f", shape, *packages)  # 1 where one is unknown
-    rows = (line.split() for line in done.stdout.splitlines())
+    row_format = "${db:Status-Status} ${Package}\n"
+    result = _call(
+        "dpkg-query", "-W", "-f", row_format, *packages
+    )  # exit code 1: unknown package
+    rows = (line.split() for line in result.stdout.splitlines())
     return {row[1] for row in rows if row[0] in HALF}
 
 
-def _is_there(name: str) -> bool:
-    """Return whether there is such a file, or a program of that name."""
-    places = ":".join((PATH, *HELPERS))
-    return Path(name).exists() if "/" in name else bool(shutil.which(name, path=places))
+def _exists(name: str) -> bool:
+    """Return whether a file with this path or a program with this name exists."""
+    search_path = ":".join((PATH, *HELPERS))
+    return (
+        Path(name).exists()
+        if "/" in name
+        else bool(shutil.which(name, path=search_path))
+    )
 
 
-def _file(path: str) -> File | None:
+def _read_file(path: str) -> File | None:
     if not Path(path).is_file():
         return None
     content = files.read(Path(path), at_most=FILE_MAX) or b""
@@ -151,7 +157,7 @@ def _file(path: str) -> File | None:
     return File(path=path, text=content.decode(errors="replace"), mode=mode)
 
 
-def _target(path: str) -> str:
+def _link_target(path: str) -> str:
     return str(Path(path).readlink()) if Path(path).is_symlink() else ""
 
 
@@ -165,7 +171,7 @@ def _is_started(unit: str) -> bool:
 
 
 def perform(step: Step) -> None:
-    """Carry a step out; raise `ConfigError` or `StoreError` if it cannot be done."""
+    """Perform a step; raise `ConfigError` or `StoreError` on failure."""
     match step:
         case GetPackages():
             _install(step.names)
@@ -180,13 +186,13 @@ def perform(step: Step) -> None:
         case Remove(path=path):
             files.remove(Path(path))
         case Reload() | Start() | Stop():
-            _tell_systemd(step)
+            _run_systemctl(step)
         case _:
             assert_never(step)
 
 
-def _tell_systemd(step: Reload | Start | Stop) -> None:
-    """Where systemd does not run, a unit is enabled, and starts with the machine."""
+def _run_systemctl(step: Reload | Start | Stop) -> None:
+    """If systemd is not running, only enable or disable the unit."""
     if isinstance(step, Start):
         do("systemctl", "--quiet", "enable", step.unit)
     if isinstance(step, Stop):
@@ -205,7 +211,7 @@ def _install(names: tuple[str, ...]) -> None:
     if shutil.which("apt-get", path=PATH) is None:
         problem = f"cannot install {', '.join(names)}: this machine has no apt-get"
         raise ConfigError(f"{problem}; install them by hand, then run this again")
-    do("dpkg", "--configure", "-a")  # an interrupted installation stops every other
+    do("dpkg", "--configure", "-a")  # an interrupted installation blocks apt
     do("apt-get", "update", "-q", is_shown=True)
     options = ("-qy", "--no-install-recommends", "-o", "DPkg::Lock::Timeout=300")
     do("apt-get", "install", *options, *names, is_shown=True)
@@ -214,26 +220,26 @@ def _install(names: tuple[str, ...]) -> None:
 def _link(step: Link) -> None:
     path = Path(step.path)
     if path.exists() and not path.is_symlink():
-        problem = f"cannot link {path} to {step.target}: there is another file"
+        problem = f"cannot link {path} to {step.target}: a file with that name exists"
         raise ConfigError(f"{problem}; move it away, then run this again")
     path.parent.mkdir(mode=0o755, parents=True, exist_ok=True)
-    fresh = path.with_name(f".{path.name}.new")
-    fresh.unlink(missing_ok=True)
-    fresh.symlink_to(step.target)
-    fresh.replace(path)
+    temporary = path.with_name(f".{path.name}.new")
+    temporary.unlink(missing_ok=True)
+    temporary.symlink_to(step.target)
+    temporary.replace(path)
 
 
 def do(*argv: str, is_shown: bool = False) -> str:
-    """Return what a program printed; raise `ConfigError` with its last words.
+    """Run a command and return its output; raise `ConfigError` if it fails.
 
-    What takes long ``is_shown`` as it happens, on stderr.
+    ``show_output`` streams the output to stderr instead, for slow commands.
     """
-    done = _call(*argv, shown=sys.stderr if is_shown else None)
-    if done.returncode:
-        said = " ".join((done.stderr or "").split())[-SAID_MAX:]
-        why = said or f"it ended with {done.returncode}, see above"
-        raise ConfigError(f"cannot run `{' '.join(argv)}`: {why}")
-    return done.stdout or ""
+    result = _call(*argv, output=sys.stderr if is_shown else None)
+    if result.returncode:
+        stderr = " ".join((result.stderr or "").split())[-SAID_MAX:]
+        reason = stderr or f"exit code {result.returncode}, see above"
+        raise ConfigError(f"cannot run `{' '.join(argv)}`: {reason}")
+    return result.stdout or ""
 
 
 @contextmanager
@@ -282,18 +288,18 @@ def _environment() -> dict[str, str]:
     }
 
 
-def _call(*argv: str, shown: TextIO | None = None) -> subprocess.CompletedProcess[str]:
+def _call(*argv: str, output: TextIO | None = None) -> subprocess.CompletedProcess[str]:
     try:
         return subprocess.run(
             argv,
             check=False,
             stdin=subprocess.DEVNULL,
-            stdout=shown or subprocess.PIPE,
-            stderr=shown or subprocess.PIPE,
+            stdout=output or subprocess.PIPE,
+            stderr=output or subprocess.PIPE,
             text=True,
             errors="replace",
             env=_environment(),
         )
     except OSError as error:
         problem = f"cannot run {argv[0]}: {error.strerror}"
-        raise ConfigError(f"{problem}; is this a machine with systemd?") from error
+        raise ConfigError(f"{problem}; does this machine use systemd?") from error

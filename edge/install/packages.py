@@ -1,6 +1,6 @@
-"""What our programs need of the system beside systemd and Python, and a setting of it.
+"""The Debian packages and the Podman setting that Tutti's programs need.
 
-Debian's packages, each with programs or files of which one shows that it is there.
+Each package maps to programs or files; if one of them exists, it counts as installed.
 """
 
 from edge.install.steps import File
@@ -21,13 +21,15 @@ DEVICE = {
         "/etc/ssl/certs/ca-bundle.crt",
     ),
 }
-"""Netavark comes first, or apt adds another kind of container network for Podman.
-Without iptables, which Podman only suggests, no container with a network starts on
-Debian 12."""
+"""Netavark comes first, or apt picks another network backend for Podman.
+
+Podman only suggests iptables, but without it no container with a network starts on
+Debian 12.
+"""
 HUB = {"mosquitto": ("mosquitto",)}
 PODMAN = File(
     path="/etc/containers/containers.conf.d/50-tutti.conf",
     text="# Of Tutti: what watched an exec leaves at once, not after five minutes.\n"
     "[engine]\nexit_command_delay = 1\n",
 )
-"""How Podman has to be set, in a file of its own: nobody's settings are changed."""
+"""Podman settings in a drop-in file, so that existing settings stay untouched."""

@@ -1,4 +1,4 @@
-"""Show steps, ask about those that bring packages, and carry them out one by one."""
+"""Print or perform install steps, asking before any package is installed."""
 
 import json
 import sys
@@ -10,7 +10,7 @@ from edge.install.steps import GetPackages, Step
 
 
 def show(steps: Iterable[object], *, as_json: bool) -> None:
-    """Print what would be done; nothing is."""
+    """Print the steps of a dry run."""
     lines = [str(each) for each in steps]
     if as_json:
         print(json.dumps({"steps": lines}))
@@ -19,14 +19,14 @@ def show(steps: Iterable[object], *, as_json: bool) -> None:
 
 
 def carry_out(steps: Iterable[Step], *, is_sure: bool) -> None:
-    """Do all of it, saying what; what is done stays when a later step fails.
+    """Print and perform each step. Finished steps are not undone if one fails.
 
     Raises:
-        ConfigError: a step failed, or a person did not want the packages.
+        ConfigError: a step failed, or the user declined to install packages.
     """
     todo = tuple(steps)
     if not is_sure:
-        _ask(
+        _confirm_packages(
             [
                 name
                 for each in todo
@@ -40,19 +40,18 @@ def carry_out(steps: Iterable[Step], *, is_sure: bool) -> None:
 
 
 def tell(text: str) -> None:
-    """Say something to whoever set the machine up."""
     print(text, file=sys.stderr, flush=True)
 
 
-def _ask(packages: list[str]) -> None:
+def _confirm_packages(packages: list[str]) -> None:
     if packages and not agrees(f"Install the Debian packages {' '.join(packages)}?"):
-        raise ConfigError("cannot go on without these packages; nothing was changed")
+        raise ConfigError("cannot continue without these packages; nothing was changed")
 
 
 def agrees(question: str) -> bool:
-    """Return what a person answers; raise `ConfigError` where there is none to ask."""
+    """Ask a yes/no question; raise `ConfigError` without a terminal."""
     if not sys.stdin.isatty():
         problem = f"cannot ask without a terminal: {question}"
-        raise ConfigError(f"{problem} Answer beforehand with --yes")
+        raise ConfigError(f"{problem} Pass --yes to confirm")
     print(f"{question} [Y/n] ", end="", file=sys.stderr, flush=True)
     return sys.stdin.readline().strip().lower() in {"", "y", "yes"}

@@ -1,7 +1,8 @@
-"""What a machine needs for one of our programs, and the steps that are left to do.
+"""Plan an installation: compare a program's requirements with the machine's state.
 
-`plan` compares both; no steps mean that the machine is set up. `undo` plans the way
-back. A step says as a text what it does, for ``--dry-run``.
+`plan` returns the remaining steps, which are none if the machine is set up.
+`plan_uninstall` returns the steps that undo them. ``str(step)`` describes a step for
+``--dry-run``.
 """
 
 from collections.abc import Iterator, Mapping
@@ -9,16 +10,16 @@ from dataclasses import dataclass, field
 
 UNITS = "/etc/systemd/system"
 PACKAGED = "/usr/lib/systemd/system"
-"""Where systemd finds units: those of this machine's owner, then those of packages."""
+"""Where systemd finds units. The administrator's override those of packages."""
 HOME = "/opt/tutti"
-"""Where our units expect the environment of our programs, until `placed` moves them."""
+"""The Python environment that the unit files name; `relocate_unit` changes it."""
 ASIDE = ".old"
-"""How a unit is called that hides one of a package's: systemd reads no such file."""
+"""Suffix for a unit that overrides a packaged one, so that systemd ignores it."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class File:
-    """A file and what is in it; the text may be a secret."""
+    """A file's path, content and mode. The content may be secret."""
 
     path: str
     text: str = field(repr=False)
@@ -27,11 +28,12 @@ class File:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Needs:
-    """What a program needs of its machine.
+    """What a program needs on its machine.
 
-    ``packages`` are Debian's, each with programs or files of which one shows that it is
-    there, wherever it came from. ``units`` are files by their name below `UNITS`.
-    ``starts`` run now and after each boot; ``shared`` do, too, and are others' as well.
+    ``packages`` maps Debian packages to programs or files; if one of those exists, the
+    package counts as installed. ``units`` have paths relative to `ADMIN_UNIT_DIR`.
+    ``services`` are enabled and started. So are ``shared_services``, but other programs
+    use them too, so uninstalling leaves them running.
     """
 
     packages: Mapping[str, tuple[str, ...]]
@@ -44,7 +46,7 @@ class Needs:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Present:
-    """What a machine has of all that: files and links by path, units that run."""
+    """The machine's missing packages, files and links by path, and running units."""
 
     missing: tuple[str, ...] = ()
     files: Mapping[str, File] = field(default_factory=dict)
@@ -54,146 +56,139 @@ class Present:
 
 @dataclass(frozen=True, slots=True)
 class GetPackages:
-    """Have Debian's packages installed."""
+    """Step: install Debian packages."""
 
     names: tuple[str, ...]
 
     def __str__(self) -> str:
-        """Say it as a person would."""
         return f"install the Debian packages {' '.join(self.names)}"
 
 
 @dataclass(frozen=True, slots=True)
 class Write:
-    """Write a file as a whole."""
+    """Step: write a file atomically."""
 
     file: File
 
     def __str__(self) -> str:
-        """Name the file, never what is in it."""
+        """Name only the path, because the content may be secret."""
         return f"write {self.file.path}"
 
 
 @dataclass(frozen=True, slots=True)
 class Link:
-    """Make a symbolic link."""
+    """Step: create a symbolic link."""
 
     path: str
     target: str
 
     def __str__(self) -> str:
-        """Say it as a person would."""
         return f"link {self.path} to {self.target}"
 
 
 @dataclass(frozen=True, slots=True)
 class SetAside:
-    """Rename a unit that hides a package's."""
+    """Step: rename a unit file that overrides the packaged one."""
 
     path: str
 
     def __str__(self) -> str:
-        """Say it as a person would."""
         return f"rename {self.path} to {self.path}{ASIDE}: it hides the package's unit"
 
 
 @dataclass(frozen=True, slots=True)
 class Remove:
-    """Remove a file or link."""
+    """Step: remove a file or link."""
 
     path: str
 
     def __str__(self) -> str:
-        """Say it as a person would."""
         return f"remove {self.path}"
 
 
 @dataclass(frozen=True, slots=True)
 class Reload:
-    """Have systemd read its units again."""
+    """Step: run ``systemctl daemon-reload``."""
 
     def __str__(self) -> str:
-        """Say it as a person would."""
-        return "have systemd read its units again"
+        return "reload systemd"
 
 
 @dataclass(frozen=True, slots=True)
 class Start:
-    """Start a unit now and after each boot; ``again`` if it runs by an older file."""
+    """Step: enable and start a unit, or restart it if its unit file has changed."""
 
     unit: str
     again: bool = False
 
     def __str__(self) -> str:
-        """Say it as a person would."""
-        verb = "start again" if self.again else "start"
-        return f"{verb} {self.unit}, now and after each boot"
+        verb = "restart" if self.again else "start"
+        return f"enable and {verb} {self.unit}"
 
 
 @dataclass(frozen=True, slots=True)
 class Stop:
-    """End a unit for good."""
+    """Step: stop and disable a unit."""
 
     unit: str
 
     def __str__(self) -> str:
-        """Say it as a person would."""
-        return f"stop {self.unit}, for good"
+        return f"stop and disable {self.unit}"
 
 
 Step = GetPackages | Write | Link | SetAside | Remove | Reload | Start | Stop
 
 
-def plan(needs: Needs, seen: Present) -> tuple[Step, ...]:
-    """Return what is left to do, in the order it has to be done."""
-    wanted = ((path, target) for path, target in sorted(needs.links.items()))
-    units = tuple(_units(needs, seen))
+def plan(needs: Needs, state: Present) -> tuple[Step, ...]:
+    """Return the remaining install steps, in order."""
+    links = ((path, target) for path, target in sorted(needs.links.items()))
+    units = tuple(_unit_steps(needs, state))
     changed = {
         each.path if isinstance(each, SetAside) else each.file.path for each in units
     }
-    every = (*needs.shared, *needs.starts)
-    old = {each for each in every if f"{UNITS}/{each}" in changed}
+    services = (*needs.shared, *needs.starts)
+    outdated = {each for each in services if f"{UNITS}/{each}" in changed}
     return (
-        *((GetPackages(seen.missing),) if seen.missing else ()),
-        *(Write(each) for each in needs.files if seen.files.get(each.path) != each),
-        *(Link(path, to) for path, to in wanted if seen.links.get(path) != to),
+        *((GetPackages(state.missing),) if state.missing else ()),
+        *(Write(each) for each in needs.files if state.files.get(each.path) != each),
+        *(Link(path, to) for path, to in links if state.links.get(path) != to),
         *units,
         *((Reload(),) if units else ()),
         *(
-            Start(unit, again=unit in old & seen.started)
-            for unit in every
-            if unit in old or unit not in seen.started
+            Start(unit, again=unit in outdated & state.started)
+            for unit in services
+            if unit in outdated or unit not in state.started
         ),
     )
 
 
-def _units(needs: Needs, seen: Present) -> Iterator[SetAside | Write]:
-    """Give what is wrong with unit files; a package's own need no copy."""
+def _unit_steps(needs: Needs, state: Present) -> Iterator[SetAside | Write]:
+    """Yield steps for outdated unit files. A packaged unit needs no copy."""
     for unit in needs.units:
         path = f"{UNITS}/{unit.path}"
-        packaged = seen.files.get(f"{PACKAGED}/{unit.path}")
-        found = seen.files.get(path)
+        packaged = state.files.get(f"{PACKAGED}/{unit.path}")
+        installed = state.files.get(path)
         if packaged is not None and packaged.text == unit.text:
-            if found is not None:
+            if installed is not None:
                 yield SetAside(path)
-        elif found is None or found.text != unit.text:
+        elif installed is None or installed.text != unit.text:
             yield Write(File(path=path, text=unit.text))
 
 
-def undo(needs: Needs, seen: Present) -> tuple[Step, ...]:
-    """Return how to take it back; packages and what is shared stay."""
-    links = (path for path, to in needs.links.items() if seen.links.get(path) == to)
+def undo(needs: Needs, state: Present) -> tuple[Step, ...]:
+    """Return the uninstall steps. Debian packages and shared services stay."""
+    links = (path for path, to in needs.links.items() if state.links.get(path) == to)
     units = (f"{UNITS}/{each.path}" for each in needs.units)
-    gone = [path for path in units if path in seen.files]
+    unit_files = [path for path in units if path in state.files]
     return (
-        *(Stop(unit) for unit in reversed(needs.starts) if unit in seen.started),
-        *(Remove(path) for path in gone),
-        *((Reload(),) if gone else ()),
-        *(Remove(each.path) for each in needs.files if each.path in seen.files),
+        *(Stop(unit) for unit in reversed(needs.starts) if unit in state.started),
+        *(Remove(path) for path in unit_files),
+        *((Reload(),) if unit_files else ()),
+        *(Remove(each.path) for each in needs.files if each.path in state.files),
         *(Remove(path) for path in sorted(links)),
     )
 
 
 def placed(text: str, home: str) -> str:
-    """Return a unit's text for an environment in the folder ``home``."""
+    """Rewrite a unit file for the Python environment at ``home``."""
     return text.replace(f"{HOME}/", f"{home}/")

@@ -1,1 +1,1 @@
-"""Open this to change how a blank device becomes a member: card, console."""
+"""Device provisioning: install, first boot, unattended enrolment and the console."""

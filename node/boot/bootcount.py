@@ -1,9 +1,9 @@
-"""`edge-node boot-ok`: tells the boot loader that this version of the system works.
+"""`edge-node boot-ok`: mark this boot as successful for the boot loader.
 
-systemd-boot counts the tries of a slot in its entry's name (systemd.io, Automatic Boot
-Assessment): a slot that is never called good is not tried for ever. A boot is good when
-the daemon lives and Podman answers, for some time; whether a hub can be reached says
-nothing about a system on a disk.
+systemd-boot counts the boot attempts of an OS slot in its entry's name (systemd.io,
+Automatic Boot Assessment) and gives up on a slot that is never marked good. A boot is
+good once the daemon has been running and Podman responding for a while. The hub need
+not be reachable, as that does not depend on the installed system.
 """
 
 import http.client
@@ -20,48 +20,49 @@ from node.settings import Settings
 COUNTED = Path(
     "sys/firmware/efi/efivars/LoaderBootCountPath-4a67b082-0a4c-41cf-b6c7-440b29bb8c4f"
 )
-"""There when the loader counts this boot (systemd's boot loader interface)."""
+"""Exists if the boot loader counts this boot (systemd's Boot Loader Interface)."""
 BLESS = ("/lib/systemd/systemd-bless-boot", "good")
 STEADY_FOR = 30.0
-"""Seconds; a daemon that crashes does so in its first ones."""
+"""How long the daemon must stay up. Most crashes happen in the first seconds."""
 LOOK_EVERY = 5.0
 GIVE_UP_AFTER = 900.0
-"""Seconds; then the unit fails, and the next boot is another try."""
+"""Seconds. After that the unit fails, and the next boot is another attempt."""
 ANSWER_AFTER = 60.0
 NOTES = ("status.json", "enrolment.json")
 
 
 def is_counted(root: Path) -> bool:
-    """Return whether the loader counts the tries of this boot."""
+    """Return whether the boot loader is counting attempts for this boot."""
     return (root / COUNTED).exists()
 
 
 def wait(settings: Settings, pause: Callable[[float], None]) -> None:
-    """Return when this boot is good; raise `RuntimeFailure` when it does not get so."""
-    left, steady, last = GIVE_UP_AFTER, 0.0, 0
-    while left > 0:
+    """Wait until daemon and Podman are stable; raise `RuntimeFailure` on timeout."""
+    remaining, stable, last_pid = GIVE_UP_AFTER, 0.0, 0
+    while remaining > 0:
         pid = daemon(settings.run)
         is_good = pid != 0 and answers(settings.podman)
-        steady = steady + LOOK_EVERY if is_good and pid == last else 0.0
-        if steady >= STEADY_FOR:
+        stable = stable + LOOK_EVERY if is_good and pid == last_pid else 0.0
+        if stable >= STEADY_FOR:
             return
-        last, left = pid, left - LOOK_EVERY
+        last_pid, remaining = pid, remaining - LOOK_EVERY
         pause(LOOK_EVERY)
-    problem = f"cannot call this boot good: nothing steady in {GIVE_UP_AFTER:.0f} s"
-    raise RuntimeFailure(f"{problem}; see edge-node status")
+    problem = f"edge-node and Podman were not stable within {GIVE_UP_AFTER:.0f} s"
+    advice = "see `edge-node status`"
+    raise RuntimeFailure(f"cannot mark this boot as good: {problem}; {advice}")
 
 
 def bless() -> None:
-    """Tell the boot loader; raise `ConfigError` with what its helper said."""
+    """Run systemd-bless-boot; raise `ConfigError` with its output if it fails."""
     try:
         subprocess.run(BLESS, check=True, capture_output=True, text=True)
     except (OSError, subprocess.CalledProcessError) as error:
-        said = getattr(error, "stderr", "") or str(error)
-        raise ConfigError(f"cannot call this boot good: {said.strip()}") from error
+        output = (getattr(error, "stderr", "") or str(error)).strip()
+        raise ConfigError(f"cannot mark this boot as good: {output}") from error
 
 
 def daemon(run: Path) -> int:
-    """Return the process that left a note in the run folder and lives, 0 for none."""
+    """Return the running daemon's PID from its status files, or 0."""
     for name in NOTES:
         try:
             pid = int(json.loads((run / name).read_bytes())["pid"])

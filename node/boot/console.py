@@ -1,8 +1,8 @@
-"""What a device without a keyboard shows: who it is, where, and how far it has come.
+"""The device console: shows name, addresses and enrolment state on screen or serial.
 
-``python -m node.boot.console TTY…`` writes to each terminal there is, whenever
-something changed and never otherwise: a serial port has a reader who scrolls. Nothing
-is read from a terminal: nobody logs in. The QR code carries the line an operator
+``python -m node.boot.console TTY…`` writes to each terminal that exists, and only when
+something has changed, because output on a serial port scrolls. It never reads from a
+terminal, so there is no login. The QR code contains the device ID, which an operator
 compares.
 """
 
@@ -22,34 +22,39 @@ from typing import Any
 from edge import legible
 
 LOOK_EVERY = 3.0
-"""Seconds; a look costs three small reads."""
+"""Seconds. Each poll costs three small reads."""
 RUN = Path("/run/tutti-node")
 PREPARED = Path("/run/tutti")
-"""Where what runs before us says what is wrong with the card, and with the disk."""
+"""Where earlier boot services report problems with the card and the disk."""
 NOTE_MAX = 1024 * 1024
 SIOCGIFADDR = 0x8915  # netdevice(7)
 IFREQ = "256s"
 CLEAR = "\x1b[2J\x1b[H"
-"""Empties a screen; a terminal that logs shows it as two lines of nothing."""
+"""Escape sequence. A terminal that only logs shows it as two blank lines."""
 STATES = {
-    "waiting": "waits",
-    "looking": "looks for its hub",
-    "refused": "was refused",
-    "enrolled": "is enrolled",
-    "damaged": "begins anew: its state was damaged",
-    "starts": "starts",
+    "waiting": "waiting",
+    "looking": "looking for the hub",
+    "refused": "enrolment refused",
+    "enrolled": "enrolled",
+    "damaged": "state damaged, starting over",
+    "starts": "starting",
 }
 
 
-def facts(run: Path, prepared: Path) -> dict[str, Any]:
-    """Return what there is to show; what cannot be read is left out."""
-    note, status = _read(run / "enrolment.json"), _read(run / "status.json")
+def facts(run: Path, boot_run: Path) -> dict[str, Any]:
+    """Return the data to display. Anything unreadable is left out."""
+    enrolment, status = (
+        _read_json(run / "enrolment.json"),
+        _read_json(run / "status.json"),
+    )
     return {
         "name": socket.gethostname(),
         "addresses": addresses(Path("/")),
-        "card": _read(prepared / "card.json").get("problem", ""),
-        "disk": _read(prepared / "state.json").get("problem", ""),
-        "note": {key: note.get(key, "") for key in ("state", "text", "device", "hub")},
+        "card": _read_json(boot_run / "card.json").get("problem", ""),
+        "disk": _read_json(boot_run / "state.json").get("problem", ""),
+        "note": {
+            key: enrolment.get(key, "") for key in ("state", "text", "device", "hub")
+        },
         "status": {
             key: status[key]
             for key in ("name", "device", "fleet", "site", "ready", "hub", "trouble")
@@ -59,49 +64,51 @@ def facts(run: Path, prepared: Path) -> dict[str, Any]:
     }
 
 
-def paint(shown: Mapping[str, Any], code: str) -> str:
-    """Return the lines of the console; ``code`` is a QR code in text, "" for none."""
-    note, status = shown["note"], shown["status"]
+def paint(info: Mapping[str, Any], qr_code: str) -> str:
+    """Return the console text; ``qr_code`` is a QR code as text, or ""."""
+    enrolment, status = info["note"], info["status"]
     rows = (
-        ("Tutti", status.get("name") or shown["name"]),
-        ("state", _state(note, status, shown["running"])),
-        ("", status.get("trouble", "") if status else note["text"]),
-        *((part, shown[part]) for part in ("disk", "card")),
-        ("address", " ".join(shown["addresses"]) or "none yet"),
-        ("hub", note["hub"]),
-        ("device", fingerprint(shown)),
+        ("Tutti", status.get("name") or info["name"]),
+        ("state", _format_state(enrolment, status, info["running"])),
+        ("", status.get("trouble", "") if status else enrolment["text"]),
+        *((label, info[label]) for label in ("disk", "card")),
+        ("address", " ".join(info["addresses"]) or "none yet"),
+        ("hub", enrolment["hub"]),
+        ("device", fingerprint(info)),
     )
-    # Nothing but this program begins a line: a hub that lies might add a fingerprint.
-    lines = [f"{part:<8}{legible.line(str(text))}" for part, text in rows if text]
-    return "\r\n".join(("", *lines, *code.splitlines(), ""))
+    # Values cannot start a new line, or a malicious hub could fake a device ID.
+    lines = [f"{label:<8}{legible.line(str(text))}" for label, text in rows if text]
+    return "\r\n".join(("", *lines, *qr_code.splitlines(), ""))
 
 
-def fingerprint(shown: Mapping[str, Any]) -> str:
-    """Return the device's identifier: the hash of its keys, "" before it has any."""
-    return str(shown["status"].get("device") or shown["note"]["device"] or "")
+def fingerprint(info: Mapping[str, Any]) -> str:
+    """Return the device ID, which is the hash of its keys, or "" without keys."""
+    return str(info["status"].get("device") or info["note"]["device"] or "")
 
 
-def _state(note: Mapping[str, str], status: Mapping[str, Any], running: int) -> str:
+def _format_state(
+    enrolment: Mapping[str, str], status: Mapping[str, Any], running: int
+) -> str:
     if not status:
-        return STATES.get(note["state"] or "starts", note["state"])
+        return STATES.get(enrolment["state"] or "starts", enrolment["state"])
     ready = "not ready" if status.get("trouble") else "ready"
     if not status.get("ready"):
-        ready = "enrolled, waits for an operator's word"
-    place = f"{status.get('fleet', '')}/{status.get('site', '')}"
-    work = legible.counted(running, "replica")
-    return f"{ready} in {place}, {work}, hub {status.get('hub', '')}"
+        ready = "enrolled, awaiting operator approval"
+    site = f"{status.get('fleet', '')}/{status.get('site', '')}"
+    replicas = legible.counted(running, "replica")
+    return f"{ready} in {site}, {replicas}, hub {status.get('hub', '')}"
 
 
 def addresses(root: Path) -> list[str]:
-    """Return the addresses of network cards, IPv4 first; loopback is none."""
-    cards = sorted((root / "sys/class/net").glob("*/device"))
-    names = [card.parent.name for card in cards]
+    """Return the addresses of the physical network interfaces, IPv4 first."""
+    devices = sorted((root / "sys/class/net").glob("*/device"))
+    names = [card.parent.name for card in devices]
     return [*filter(None, map(_ipv4, names)), *_ipv6(root, names)]
 
 
-def _ipv4(card: str) -> str:
+def _ipv4(interface: str) -> str:
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as any_socket:
-        request = struct.pack(IFREQ, card[:15].encode())
+        request = struct.pack(IFREQ, interface[:15].encode())
         try:
             answer = fcntl.ioctl(any_socket, SIOCGIFADDR, request)
         except OSError:
@@ -114,12 +121,12 @@ def _ipv6(root: Path, names: Sequence[str]) -> list[str]:
         lines = (root / "proc/net/if_inet6").read_text().splitlines()
     except OSError:
         return []
-    words = [line.split() for line in lines]
-    found = sorted((w[5], IPv6Address(bytes.fromhex(w[0]))) for w in words)
-    return [str(address) for name, address in found if name in names]
+    rows = [line.split() for line in lines]
+    entries = sorted((w[5], IPv6Address(bytes.fromhex(w[0]))) for w in rows)
+    return [str(address) for name, address in entries if name in names]
 
 
-def _read(path: Path) -> dict[str, Any]:
+def _read_json(path: Path) -> dict[str, Any]:
     try:
         with path.open("rb") as file:
             value = json.loads(file.read(NOTE_MAX))
@@ -129,10 +136,10 @@ def _read(path: Path) -> dict[str, Any]:
 
 
 def qr(text: str) -> str:
-    """Return a QR code as text, two dots a character; "" without the library."""
+    """Return a QR code as text, with two dots per character."""
     import io
 
-    import segno  # 2 MiB, and nothing to show before a device has its keys
+    import segno  # 2 MiB, and not needed until the device has keys
 
     out = io.StringIO()
     segno.make(text, micro=False, error="m").terminal(out, compact=True, border=2)
@@ -140,10 +147,10 @@ def qr(text: str) -> str:
 
 
 def write(terminals: Sequence[Path], text: str) -> None:
-    """Write to every terminal that is there."""
+    """Write to each terminal, skipping those that do not exist."""
     for terminal in terminals:
         with suppress(OSError):
-            # Never our controlling terminal, and one that is stuck is passed by.
+            # Never become the controlling terminal, and skip one that would block.
             flags = os.O_WRONLY | os.O_NOCTTY | os.O_NONBLOCK
             descriptor = os.open(terminal, flags)
             try:
@@ -153,16 +160,16 @@ def write(terminals: Sequence[Path], text: str) -> None:
 
 
 def main() -> None:
-    """Show what changed, for ever."""
+    """Redraw the console whenever the status changes."""
     terminals = [Path(each) for each in sys.argv[1:]]
-    last, code, coded = None, "", ""
+    last, qr_code, qr_device = None, "", ""
     while True:
-        shown = facts(RUN, PREPARED)
-        if shown != last:
-            if (device := fingerprint(shown)) != coded:
-                code, coded = qr(device), device
-            write(terminals, paint(shown, code))
-            last = shown
+        info = facts(RUN, PREPARED)
+        if info != last:
+            if (device := fingerprint(info)) != qr_device:
+                qr_code, qr_device = qr(device), device
+            write(terminals, paint(info, qr_code))
+            last = info
         time.sleep(LOOK_EVERY)
 
 

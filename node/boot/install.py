@@ -1,7 +1,7 @@
-"""`edge-node install` and `uninstall`: a machine becomes a device, and is one no more.
+"""`edge-node install` and `edge-node uninstall`: set up or remove the device service.
 
-What a device needs is data for `edge.install.steps`. Before the daemon starts, a test
-container has to pass `node.boot.selftest`.
+`edge.install.steps` plans the work. Before the daemon starts, a test container has to
+pass `node.boot.selftest`.
 """
 
 import shutil
@@ -28,16 +28,17 @@ PROGRAM, UNIT = "edge-node", "edge-node.service"
 JOIN = "/etc/tutti/join.toml"
 """Where the unit looks for the join file."""
 UNITS = Path(__file__).parents[1] / "systemd"
-TRIAL = "see that Podman can start a container"
+TRIAL = "check that Podman can start a container"
 RELOAD = "reload Podman's AppArmor profile; containers keep running"
 JOINS_WITHIN, LOOK_EVERY = 60.0, 0.5
-"""Seconds that a person waits for a device to join; it goes on trying after that."""
+"""Seconds to wait for enrolment, and between checks. The daemon keeps trying after."""
 
 
 class Setup(Struct, frozen=True, kw_only=True):
-    """What was asked for: by the file ``join``, with the settings ``written`` down.
+    """Options of the command.
 
-    ``status`` is where the daemon says how it does, once it runs.
+    ``join`` is the join file, ``settings_to_save`` go into the settings file, and
+    ``status`` is the status file that the running daemon writes.
     """
 
     settings: Settings
@@ -49,50 +50,57 @@ class Setup(Struct, frozen=True, kw_only=True):
     is_json: bool = False
 
 
-def install(wish: Setup) -> int:
-    """Set the machine up, try Podman, start the daemon, wait until it has joined."""
-    if not wish.is_dry:
+def install(options: Setup) -> int:
+    """Set up the machine, test Podman, start the daemon and wait for enrolment."""
+    if not options.is_dry:
         machine.need_root("install a device")
     machine.need_extra("node")
-    needs = _needs(_join(wish), _settings(wish))
-    left = steps.plan(needs, machine.look(needs))
-    starts = tuple(each for each in left if isinstance(each, Start))
-    before = [each for each in left if each not in starts]
-    if wish.join is not None and wish.join.is_file() and str(wish.join) != JOIN:
-        before.append(Remove(str(wish.join.absolute())))  # it is a key, and was copied
-    # On every run: an earlier one may have ended between writing the rules and this.
+    needs = _requirements(_read_join_file(options), _settings_file(options))
+    pending = steps.plan(needs, machine.look(needs))
+    starts = tuple(each for each in pending if isinstance(each, Start))
+    before = [each for each in pending if each not in starts]
+    if (
+        options.join is not None
+        and options.join.is_file()
+        and str(options.join) != JOIN
+    ):
+        before.append(
+            Remove(str(options.join.absolute()))
+        )  # a secret, and already copied
+    # Reload on every run: an earlier run may have stopped right after writing the
+    # rules.
     reload = (RELOAD,) if apparmor.loaded_podman_profiles() else ()
-    if wish.is_dry:
-        run.show((*before, *reload, TRIAL, *starts), as_json=wish.is_json)
+    if options.is_dry:
+        run.show((*before, *reload, TRIAL, *starts), as_json=options.is_json)
         return 0
-    run.carry_out(before, is_sure=wish.is_sure)
+    run.carry_out(before, is_sure=options.is_sure)
     if reload:
         run.tell(RELOAD)
         selftest.reload_profiles()
     run.tell(TRIAL)
     selftest.check_container()
-    if wall := firewalls.in_the_way(nft.rules()):
-        run.tell(f"{firewalls.told(wall)}; to let them pass: {firewalls.cure(wall)}")
+    if blocker := firewalls.in_the_way(nft.rules()):
+        run.tell(f"{firewalls.told(blocker)}; to allow them: {firewalls.cure(blocker)}")
     run.carry_out(starts, is_sure=True)
     if machine.IS_RUN.exists():
-        run.tell(_joined(wish))
+        run.tell(_wait_for_enrolment(options))
     return 0
 
 
-def _join(wish: Setup) -> str:
-    """Return what the join file says, "" for a device that needs none any more.
+def _read_join_file(options: Setup) -> str:
+    """Return the join file's text, or "" if the device is already enrolled.
 
     Raises `ConfigError` before anything is changed.
     """
-    state, named = wish.settings.state, wish.join
+    state, named = options.settings.state, options.join
     path = named if named is not None and named.exists() else Path(JOIN)
     if not path.exists():
         if devices.is_member(state):
             return ""
-        problem = "cannot install: this device belongs to no fleet yet"
-        there = f", and there is no join file {named}" if named else ""
-        advice = "give it --join FILE, made by `edgectl token create`"
-        raise ConfigError(f"{problem}{there}; {advice}")
+        problem = "cannot install: this device is not in a fleet yet"
+        detail = f", and there is no join file {named}" if named else ""
+        advice = "pass --join FILE, a join file from `edgectl token create`"
+        raise ConfigError(f"{problem}{detail}; {advice}")
     try:
         with path.open("rb") as file:
             text = decoded(file.read(joinfile.JOIN_MAX + 1))
@@ -103,31 +111,31 @@ def _join(wish: Setup) -> str:
         return text
     if devices.fleet(state) != fleet:
         problem = f"cannot join {fleet!r}: this device is in {devices.fleet(state)!r}"
-        raise ConfigError(f"{problem}; `edge-node uninstall --purge` makes it nobody's")
+        raise ConfigError(f"{problem}; run `edge-node uninstall --purge` first")
     return ""
 
 
-def _settings(wish: Setup) -> tuple[File, ...]:
-    if not wish.written:
+def _settings_file(options: Setup) -> tuple[File, ...]:
+    if not options.written:
         return ()
     before = decoded(files.read(DEFAULT_FILE, at_most=FILE_MAX) or b"")
-    return (File(path=str(DEFAULT_FILE), text=changed(before, wish.written)),)
+    return (File(path=str(DEFAULT_FILE), text=changed(before, options.written)),)
 
 
-def _needs(join: str, more: tuple[File, ...] = ()) -> Needs:
+def _requirements(join: str, extra_files: tuple[File, ...] = ()) -> Needs:
     home = machine.home(PROGRAM)
-    found = sorted(path for path in UNITS.rglob("*") if path.is_file())
-    called = File(path=f"{hook.FOLDER}/{hook.NAME}", text=hook.definition())
+    unit_files = sorted(path for path in UNITS.rglob("*") if path.is_file())
+    hook_file = File(path=f"{hook.FOLDER}/{hook.NAME}", text=hook.definition())
     secret = (File(path=JOIN, text=join, mode=0o600),) if join else ()
     return Needs(
         packages=packages.DEVICE,
-        files=(packages.PODMAN, apparmor.RULES, called, *more, *secret),
+        files=(packages.PODMAN, apparmor.RULES, hook_file, *extra_files, *secret),
         units=tuple(
             File(
                 path=str(path.relative_to(UNITS)),
                 text=steps.placed(path.read_text(), home),
             )
-            for path in found
+            for path in unit_files
         ),
         links=machine.links(PROGRAM, home),
         starts=("edge-guard.service", UNIT),
@@ -135,55 +143,61 @@ def _needs(join: str, more: tuple[File, ...] = ()) -> Needs:
     )
 
 
-def _joined(wish: Setup) -> str:
-    """Return who this device is, once it has joined and says how it does.
+def _wait_for_enrolment(options: Setup) -> str:
+    """Wait until the device is enrolled and has a status; return a message.
 
-    Raises `Unreachable` with the daemon's last words when joining takes long.
+    Raises `Unreachable` with the daemon's last log line on timeout.
     """
-    until = time.monotonic() + JOINS_WITHIN
-    while not (is_member := devices.is_member(wish.settings.state)) or _is_silent(wish):
-        if time.monotonic() > until:
+    deadline = time.monotonic() + JOINS_WITHIN
+    while not (is_member := devices.is_member(options.settings.state)) or _lacks_status(
+        options
+    ):
+        if time.monotonic() > deadline:
             if is_member:
                 break
-            last = machine.do("journalctl", "-u", UNIT, "-n", "1", "-o", "cat").strip()
-            problem = f"cannot join yet: {last or 'edge-node says nothing'}"
-            advice = f"it goes on trying, see `journalctl -u {UNIT}`"
+            last_log = machine.do(
+                "journalctl", "-u", UNIT, "-n", "1", "-o", "cat"
+            ).strip()
+            problem = f"cannot join yet: {last_log or 'edge-node has logged nothing'}"
+            advice = f"it keeps trying, see `journalctl -u {UNIT}`"
             raise Unreachable(f"{problem}; {advice}")
         time.sleep(LOOK_EVERY)
-    return "this device is a member of its fleet; `edge-node status` says more"
+    return "this device has joined its fleet; see `edge-node status` for details"
 
 
-def _is_silent(wish: Setup) -> bool:
-    return wish.status is not None and not wish.status.exists()
+def _lacks_status(options: Setup) -> bool:
+    return options.status is not None and not options.status.exists()
 
 
-def uninstall(wish: Setup, *, purge: bool) -> int:
-    """Take back what `install` did; ``purge`` also removes identity and containers."""
-    needs = _needs("-")
-    left = steps.undo(needs, machine.look(needs))
-    state = wish.settings.state
-    more = [f"remove all containers of Tutti, and {state}"] if purge else []
-    if wish.is_dry:
-        run.show((*left, *more), as_json=wish.is_json)
+def uninstall(options: Setup, *, purge: bool) -> int:
+    """Undo `install`; ``purge`` also removes the identity and the containers."""
+    needs = _requirements("-")
+    pending = steps.undo(needs, machine.look(needs))
+    state = options.settings.state
+    purge_steps = [f"remove all Tutti containers and {state}"] if purge else []
+    if options.is_dry:
+        run.show((*pending, *purge_steps), as_json=options.is_json)
         return 0
     machine.need_root("uninstall")
-    if purge and not wish.is_sure:
+    if purge and not options.is_sure:
         question = f"Remove this device's identity in {state}, and its containers?"
         if not run.agrees(question):
-            raise ConfigError("cannot go on without a yes; nothing was changed")
-    run.carry_out(left, is_sure=True)
+            raise ConfigError(
+                "cannot continue without confirmation; nothing was changed"
+            )
+    run.carry_out(pending, is_sure=True)
     if purge:
-        run.tell(more[0])
-        _purge(wish.settings)
+        run.tell(purge_steps[0])
+        _purge(options.settings)
     else:
-        run.tell(f"containers go on, and {state} stays; --purge removes both")
+        run.tell(f"kept the running containers and {state}; use --purge to remove both")
     return 0
 
 
 def _purge(settings: Settings) -> None:
-    """Remove containers and state; volumes hold what others wrote, and stay."""
-    ours = machine.do("podman", "ps", "-aq", "--filter", f"label={FLEET_LABEL}").split()
-    if ours:
-        machine.do("podman", "rm", "--force", "--time", "10", *ours)
+    """Remove containers and state. Volumes hold user data and are kept."""
+    ids = machine.do("podman", "ps", "-aq", "--filter", f"label={FLEET_LABEL}").split()
+    if ids:
+        machine.do("podman", "rm", "--force", "--time", "10", *ids)
     for folder in (settings.state, settings.run):
         shutil.rmtree(folder, ignore_errors=True)

@@ -1,8 +1,9 @@
-"""Joining where nobody looks on: an image's first boot, for as long as it takes.
+"""Unattended enrolment: on an image's first boot, retry until the device has joined.
 
-What a person would be told and would mend is said on the console instead (``NOTE`` in
-the run folder), and looked at again: a join file may be put on the card, a hub may
-come back, a voucher may be approved. Damaged state is kept aside, never removed.
+Errors do not end the program. They are shown on the console (through `STATUS_FILE` in
+the run directory) and the attempt is repeated, since a join file may be added to the
+card, the hub may come back, or an enrolment voucher may be approved. Damaged state is
+moved aside, never deleted.
 """
 
 import json
@@ -31,21 +32,23 @@ from node.settings import Settings
 from node.uplink import enrol, find
 
 NOTE = "enrolment.json"
-"""What the console shows: state, text, name, device, fleet, hub."""
+"""Read by the console. Its keys are state, text, name, device, fleet and hub."""
 ASIDE = "aside"
 MOVING = "moving"
-"""Where state is on its way there; found at a start, a power cut came in between."""
+"""Holds state while it is being moved. If it exists at start, a move was interrupted.
+"""
 NAME_TAKEN = "name-taken"
-"""The hub's word for a name that another device has (`edge.trust.devices`)."""
+"""The hub's reason code for a name that another device has (`edge.trust.devices`)."""
 LOOK_FIRST, LOOK_LAST = 2.0, 60.0
-"""Seconds between looks; doubled each time, halved at random."""
+"""Seconds between attempts: exponential backoff, with up to half taken off as jitter.
+"""
 
 
 class World(Struct, frozen=True, kw_only=True):
-    """What joining needs of the outside: join file, clocks, luck, somebody to tell.
+    """The I/O that enrolment needs, passed in so that tests can replace it.
 
-    ``read`` returns the join file at a path, None without one, and raises `ConfigError`
-    when it cannot be used; ``draw`` returns a number from 0 to 1.
+    ``read`` returns the join file at a path or None, and raises `ConfigError` if it is
+    invalid. ``random`` returns a number from 0 to 1.
     """
 
     read: Callable[[Path], JoinFile | None]
@@ -56,45 +59,45 @@ class World(Struct, frozen=True, kw_only=True):
 
 
 class Joining:
-    """One device on its way into a fleet: look, try, say, wait, again."""
+    """The retry loop that enrols this device in a fleet."""
 
-    def __init__(self, settings: Settings, path: Path, world: World) -> None:
-        """Join with the join file at ``path``, whenever there is one."""
+    def __init__(self, settings: Settings, path: Path, deps: World) -> None:
+        """``path`` is the join file, which need not exist yet."""
         self.settings = settings
         self.path = path
-        self.world = world
+        self.world = deps
         self.pause = LOOK_FIRST
         self.has_enrolled = False
         self.told: dict[str, str] = {}
         self.taken = 0
-        """How many names the fleet said are somebody else's."""
+        """How many names the hub has rejected as already in use."""
 
     def run(self) -> Device:
-        """Return the device once it is a member; nothing else ends this."""
+        """Retry until the device is enrolled, then return it."""
         settings = self.settings
         settings.run.mkdir(mode=0o711, parents=True, exist_ok=True)
         while True:
             try:
-                device = self._try()
+                device = self._attempt()
             except Damaged as error:
                 self.told = {}
-                self._say("damaged", str(error))
-                self._set_aside()
+                self._report("damaged", str(error))
+                self._quarantine()
             except EdgeError as error:
-                self._say(_state(error), str(error))
+                self._report(_console_state(error), str(error))
                 self._wait()
             else:
-                self._forget(device)
+                self._discard_join_file(device)
                 return device
 
-    def _try(self) -> Device:
-        """Return the device as a member; raise what stands in the way."""
+    def _attempt(self) -> Device:
+        """Make one enrolment attempt; raise `EdgeError` if it fails."""
         if (self.settings.state / ASIDE / MOVING).exists():
             set_aside(self.settings.state)
-        device = self._member()
+        device = self._enrolled_device()
         if device is not None:
             return device
-        join, problem = self._join()
+        join, problem = self._read_join_file()
         if join is None:
             raise problem or ConfigError(
                 "cannot join: there is no join file on the card"
@@ -104,15 +107,15 @@ class Joining:
         self._enrol(device, join)
         return device
 
-    def _set_aside(self) -> None:
+    def _quarantine(self) -> None:
         try:
             set_aside(self.settings.state)
         except StoreError as error:
-            self._say("damaged", str(error))
+            self._report("damaged", str(error))
             self._wait()
 
-    def _member(self) -> Device | None:
-        """Return the device if it is a member already, whatever the card says."""
+    def _enrolled_device(self) -> Device | None:
+        """Return the device if it is already enrolled, regardless of the card."""
         try:
             device = devices.open_device(
                 self.settings, None, os.urandom, self.world.clock
@@ -126,8 +129,8 @@ class Joining:
         device.store.sweep()
         return device
 
-    def _join(self) -> tuple[JoinFile | None, EdgeError | None]:
-        """Return the join file, or what is wrong with it: members need none."""
+    def _read_join_file(self) -> tuple[JoinFile | None, EdgeError | None]:
+        """Return the join file or its error. Enrolled devices ignore the error."""
         try:
             return self.world.read(self.path), None
         except ConfigError as error:
@@ -137,27 +140,27 @@ class Joining:
         name = self._name()
         known = find.known(self.settings.hub, join.hubs, device.ledger)
         self.told = {"device": device.identity.device, "fleet": join.fleet}
-        self._say("looking", f"asks {', '.join(known) or 'mDNS'}")
+        self._report("looking", f"contacting {', '.join(known) or 'mDNS'}")
         candidates = find.candidates(join.fleet, known)
         try:
             url = enrol.enrol(device, join, name, candidates)
         except RequestError as error:
-            # A device that lost its disk, or has a serial number that many have.
+            # The device lost its disk, or shares its serial number with others.
             self.taken += error.reason == NAME_TAKEN
             raise
         self.told["hub"] = url
         self.has_enrolled = True
-        self._say("enrolled", f"{device.name} is enrolled at {url}")
+        self._report("enrolled", f"{device.name} is enrolled at {url}")
 
-    def _forget(self, device: Device) -> None:
+    def _discard_join_file(self, device: Device) -> None:
         try:
-            enrol.forget(self.path, self._join()[0], device.ledger)
+            enrol.forget(self.path, self._read_join_file()[0], device.ledger)
         except StoreError as error:
-            self._say("enrolled", str(error))
+            self._report("enrolled", str(error))
 
-    def _say(self, state: str, text: str) -> None:
-        text = legible.line(text)  # perhaps a stranger's words
-        told = {
+    def _report(self, state: str, text: str) -> None:
+        text = legible.line(text)  # the text may come from an untrusted server
+        status = {
             "state": state,
             "text": text,
             "name": self._name(),
@@ -165,41 +168,42 @@ class Joining:
         }
         self.world.tell(text)
         systemd.tell("WATCHDOG=1", f"STATUS={state}: {text}")
-        with suppress(OSError):  # the console's loss
-            fresh = self.settings.run / f"{NOTE}.new"
-            fresh.write_text(json.dumps(told | {"pid": os.getpid()}))
-            fresh.replace(self.settings.run / NOTE)
+        with suppress(OSError):  # only the console misses out
+            temporary = self.settings.run / f"{NOTE}.new"
+            temporary.write_text(json.dumps(status | {"pid": os.getpid()}))
+            temporary.replace(self.settings.run / NOTE)
 
     def _name(self) -> str:
         return own_name(self.settings, self.taken)
 
     def _wait(self) -> None:
-        # Not predictable, or a thousand devices ask a new hub in the same second.
+        # Jitter, so that a thousand devices do not contact a new hub in the same
+        # second.
         self.world.pause(self.pause * (1.0 + self.world.draw()) / 2)
         self.pause = min(2 * self.pause, LOOK_LAST)
 
 
 def own_name(settings: Settings, taken: int = 0) -> str:
-    """Return the name to enrol as: another one for each state that was set aside.
+    """Return the name to enrol with, numbered if earlier names are in use.
 
-    The fleet still knows the device that was, under the name it had; and for each of
-    the names before that are ``taken``.
+    The number grows with each quarantined state, because the fleet still knows the
+    previous identity under its name, and with each of the name ``conflicts``.
     """
     name = settings.name or enrol.name_of(os.uname().nodename)
-    lost = taken + len(list((settings.state / ASIDE).glob("[0-9]*")))
-    if not lost:
+    used = taken + len(list((settings.state / ASIDE).glob("[0-9]*")))
+    if not used:
         return name
-    number = f"-{lost + 1}"
+    number = f"-{used + 1}"
     return name[: LABEL_MAX - len(number)].rstrip("-") + number
 
 
 def set_aside(state: Path) -> Path:
-    """Move what is in the state folder into one below it; return that one.
+    """Move the state directory's contents into a subdirectory; return its path.
 
-    Interrupted anywhere, it goes on where it was when it is called again.
+    If it is interrupted at any point, the next call resumes the move.
 
     Raises:
-        StoreError: the disk does not take it.
+        StoreError: the disk cannot be written.
     """
     aside = state / ASIDE
     try:
@@ -210,15 +214,15 @@ def set_aside(state: Path) -> Path:
                 path.rename(moving / path.name)
         files.sync_folder(moving)
         files.sync_folder(state)
-        kept = aside / str(len(list(aside.glob("[0-9]*"))) + 1)
-        moving.rename(kept)
+        target = aside / str(len(list(aside.glob("[0-9]*"))) + 1)
+        moving.rename(target)
         files.sync_folder(aside)
     except OSError as error:
-        raise StoreError(f"cannot set {state} aside: {error}") from error
-    return kept
+        raise StoreError(f"cannot move {state} aside: {error}") from error
+    return target
 
 
-def _state(error: EdgeError) -> str:
+def _console_state(error: EdgeError) -> str:
     if isinstance(error, TemporaryError):
         return "looking"
     return "waiting" if isinstance(error, ConfigError) else "refused"

@@ -114,15 +114,15 @@ def render(folder: Path) -> dict[str, Any]:
         logs=Folders(str(folder), str(folder)),
         unlimited=hardware.unlimited(Path("/")),
     )
-    plug = cable.Plug(
+    endpoint = cable.Plug(
         name=NAME,
         address=f"{cable.SUBNET}{cable.TRIAL}",
         slot=replica.slot,
         deployment=replica.deployment,
         workload=WorkloadName(NAME),
     )
-    joint = joining.Joint(plug=plug, folder=str(folder))
-    spec = container_spec.render(replica, host, joint=joint)
+    attachment = joining.Joint(plug=endpoint, folder=str(folder))
+    spec = container_spec.render(replica, host, joint=attachment)
     del spec["image"], spec["restart_tries"]
     return spec | {
         "name": f"edge-node-{NAME}",

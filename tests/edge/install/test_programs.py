@@ -14,7 +14,6 @@ IMPORTED = {"paho-mqtt": "paho", "pyyaml": "yaml"}
 
 def begin(lacking: str, extra: str) -> str:
     """Return how a program ends that lacks a package."""
-
     with (
         pytest.raises(SystemExit) as ended,
         programs.MissingExtraHandler("edge-x", extra),

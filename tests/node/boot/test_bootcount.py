@@ -63,7 +63,7 @@ def test_a_daemon_that_starts_again_begins_anew(device):
 def test_without_podman_no_boot_is_good(device):
     """It is what a device is for."""
     (device.run / "podman.sock").unlink()
-    with pytest.raises(RuntimeFailure, match="nothing steady"):
+    with pytest.raises(RuntimeFailure, match="not stable"):
         bootcount.wait(device, lambda _: None)
 
 
@@ -92,5 +92,5 @@ def test_a_helper_that_fails_is_told(monkeypatch):
     """With its own words."""
     words = ("sh", "-c", "echo no ESP >&2; exit 1")
     monkeypatch.setattr(bootcount, "BLESS", words)
-    with pytest.raises(ConfigError, match="cannot call this boot good: no ESP"):
+    with pytest.raises(ConfigError, match="cannot mark this boot as good: no ESP"):
         bootcount.bless()

@@ -22,7 +22,7 @@ def test_a_device_that_just_starts_says_so():
     """Better than a black screen."""
     text = console.paint(NOTHING, "")
     assert "tutti-1" in text
-    assert "state   starts" in text
+    assert "state   starting" in text
     assert "address none yet" in text
 
 
@@ -35,7 +35,7 @@ def test_what_stands_in_the_way_is_shown():
         "disk": "this disk is too small",
     }
     text = console.paint(shown, "")
-    assert "state   waits" in text
+    assert "state   waiting" in text
     assert "cannot join: no file" in text
     assert "card    cannot read network.toml" in text
     assert "disk    this disk is too small" in text

@@ -253,7 +253,7 @@ def test_a_disk_that_takes_nothing_is_waited_for(bench):
     (bench.settings.state / join.ASIDE).write_text("no folder")
     with pytest.raises(Enough):
         bench.run()
-    assert "cannot set" in bench.note["text"]
+    assert "cannot move" in bench.note["text"]
 
 
 def test_the_longest_name_has_room_for_a_number(bench):
