@@ -1,6 +1,7 @@
-"""Open this to change bootable images of devices: built, configured, tried.
+"""Build, configure, flash and test bootable device images, and build Debian packages.
 
-A recipe (a folder of ``firmware-images/``) becomes `Parts`, parts and a card become a
-disk, and a disk boots in QEMU or is written to a real one. Nothing here needs root or
-a loop mount, except the installation of packages where the machine allows no other way.
+A recipe (a folder in ``firmware-images/``) is built into `ImageParts`. These and the
+card (the configuration partition) are assembled into a disk image, which boots in QEMU
+or is flashed to a disk. Nothing needs root or a loop mount, except installing packages
+on machines that allow no other way.
 """

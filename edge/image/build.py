@@ -1,4 +1,4 @@
-"""From a recipe to an image file, and what lies beside it."""
+"""Build a disk image from a recipe, with its checksum, package list and SBOM."""
 
 import hashlib
 import os
@@ -18,14 +18,14 @@ from edge.image.layout import packing
 from edge.image.layout.assemble import Report, assemble
 from edge.image.layout.card import Card
 
-STAGED, ASSEMBLED = 0.85, 0.9
-"""Which part of the whole work is done when the parts are, and the raw image."""
-WORK = "/var/tmp"  # noqa: S108 - a folder of random name is made in it
-"""Where work is done unless TMPDIR says otherwise: too much of it for a tmpfs."""
+STAGED = 0.85
+"""Fraction of the build that is done once the image parts exist."""
+WORK = "/var/tmp"  # noqa: S108 - only a random subdirectory is used
+"""Used unless TMPDIR is set. A build is too large for a tmpfs."""
 PACKAGES, BILL, CHECKSUM = ".packages", ".spdx.json", ".sha256"
 MEND = (
     "install the Debian packages qemu-user-static and arch-test; "
-    "where systemd is not running, then also, as root: "
+    "if systemd is not running, also run as root: "
     "mount -t binfmt_misc binfmt_misc /proc/sys/fs/binfmt_misc && "
     "/usr/lib/systemd/systemd-binfmt"
 )
@@ -33,7 +33,7 @@ MEND = (
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Built:
-    """What there is now."""
+    """A finished image file and the files written next to it."""
 
     image: Path
     bytes: int
@@ -42,31 +42,29 @@ class Built:
 
 
 def build(
-    of: Recipe, wishes: Wishes, card: Card, output: Path, report: Report
+    recipe: Recipe, options: Wishes, card: Card, output: Path, report: Report
 ) -> Built:
-    """Write an image to ``output``, packed when its name ends in ``.zst``.
+    """Write an image to ``output``, compressed if its name ends in ``.zst``.
 
     Raises:
-        ImageError: a program is missing or failed; nothing is left of the work.
+        ImageError: a tool is missing or failed. Temporary files are removed.
     """
     check(output)
-    check_emulation(of.architecture)
+    check_emulation(recipe.architecture)
     with workshop() as folder:
         (folder / "stage").mkdir()
-        parts = debian.stage(of, wishes, folder / "stage", between(report, 0.0, STAGED))
+        parts = debian.stage(
+            recipe, options, folder / "stage", between(report, 0.0, STAGED)
+        )
         return finish(parts, card, output, between(report, STAGED, 1.0))
 
 
 def check(output: Path) -> None:
-    """Fail before minutes of work rather than after them.
-
-    Raises:
-        ImageError: the file cannot be written.
-    """
+    """Raise `ImageError` now, not after minutes, if ``output`` is not writable."""
     if output.is_dir() or not output.parent.is_dir():
         raise ImageError(f"cannot write {output}: name a file in a folder that exists")
     if not os.access(output.parent, os.W_OK):
-        raise ImageError(f"cannot write {output}: its folder is not ours to write")
+        raise ImageError(f"cannot write {output}: its folder is not writable")
 
 
 def check_emulation(architecture: Architecture) -> None:
@@ -78,18 +76,18 @@ def check_emulation(architecture: Architecture) -> None:
     Raises:
         ImageError: programs of ``architecture`` cannot run here.
     """
-    ours = tools.call("dpkg", "--print-architecture").decode().strip()
-    if ours == architecture:
+    native = tools.call("dpkg", "--print-architecture").decode().strip()
+    if native == architecture:
         return
     try:
         tools.call("arch-test", architecture)
     except ImageError as error:
-        problem = f"cannot build for {architecture} on this {ours} machine: {MEND}"
+        problem = f"cannot build for {architecture} on this {native} machine: {MEND}"
         raise ImageError(problem) from error
 
 
 def finish(parts: Parts, card: Card, output: Path, report: Report) -> Built:
-    """Write the image of finished parts to ``output``, and lists beside it."""
+    """Assemble ``parts`` into ``output`` and write its sidecar files."""
     with workshop() as folder, packing.replacing(output) as part:
         if output.suffix == packing.SUFFIX:
             raw = folder / "raw.img"
@@ -97,8 +95,8 @@ def finish(parts: Parts, card: Card, output: Path, report: Report) -> Built:
             packing.pack(raw, part, between(report, 0.3, 1.0))
         else:
             assemble(parts, card, part, report)
-    lists = {PACKAGES: parts.packages, BILL: parts.bill}
-    for suffix, source in lists.items():
+    sidecars = {PACKAGES: parts.packages, BILL: parts.bill}
+    for suffix, source in sidecars.items():
         with packing.replacing(beside(output, suffix), packing.READABLE) as part:
             shutil.copyfile(source, part)
     digest = write_checksum(output)
@@ -106,12 +104,12 @@ def finish(parts: Parts, card: Card, output: Path, report: Report) -> Built:
         image=output,
         bytes=output.stat().st_size,
         sha256=digest,
-        beside=tuple(beside(output, each) for each in (*lists, CHECKSUM)),
+        beside=tuple(beside(output, each) for each in (*sidecars, CHECKSUM)),
     )
 
 
 def write_checksum(image: Path) -> str:
-    """Write ``IMAGE.sha256``, as sha256sum reads it; return the sum."""
+    """Write ``IMAGE.sha256`` in the format of sha256sum; return the digest."""
     with image.open("rb") as file:
         digest = hashlib.file_digest(file, "sha256").hexdigest()
     text = f"{digest}  {image.name}\n"
@@ -120,32 +118,32 @@ def write_checksum(image: Path) -> str:
 
 
 def beside(image: Path, suffix: str) -> Path:
-    """Return the name of a file that belongs to an image."""
+    """Return the path of a file that accompanies an image, such as its SBOM."""
     return image.with_name(image.name + suffix)
 
 
 @contextmanager
 def workshop() -> Iterator[Path]:
-    """Give a folder that is gone afterwards, also after a failure or Ctrl-C."""
-    place = os.environ.get("TMPDIR", WORK)
+    """Yield a temporary directory, which is removed even after Ctrl-C."""
+    parent = os.environ.get("TMPDIR", WORK)
     try:
-        made = TemporaryDirectory(
-            prefix="tutti-image-", dir=place, ignore_cleanup_errors=True
+        temporary = TemporaryDirectory(
+            prefix="tutti-image-", dir=parent, ignore_cleanup_errors=True
         )
     except OSError as error:
-        problem = f"{error.strerror}; TMPDIR names another place"
-        raise ImageError(f"cannot work in {place}: {problem}") from error
-    with made as folder:
+        problem = f"{error.strerror}; set TMPDIR to use another directory"
+        raise ImageError(f"cannot work in {parent}: {problem}") from error
+    with temporary as folder:
         try:
             yield Path(folder)
-        except OSError as error:  # a full disk, a folder of the recipe that is missing
-            raise ImageError(f"cannot go on in {place}: {error}") from error
+        except OSError as error:  # such as a full disk or a missing recipe folder
+            raise ImageError(f"cannot build in {parent}: {error}") from error
 
 
 def between(report: Report, first: float, last: float) -> Report:
-    """Return a report for a step that is from ``first`` to ``last`` of the whole."""
+    """Return a callback that maps a step's progress to ``first``…``last``."""
 
-    def of_step(what: str, share: float) -> None:
-        report(what, first + share * (last - first))
+    def report_step(activity: str, fraction: float) -> None:
+        report(activity, first + fraction * (last - first))
 
-    return of_step
+    return report_step

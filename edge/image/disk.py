@@ -1,4 +1,4 @@
-"""An image that is there: what is on it, and another card put into it."""
+"""Inspect an existing image, and rewrite its card (the configuration partition)."""
 
 from dataclasses import dataclass
 from pathlib import Path
@@ -17,7 +17,7 @@ AGAIN = "build it again with `edgectl image build`"
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Change:
-    """What a card gets; None keeps what it has. ``hubs`` go into the join file."""
+    """New files for a card; None keeps the old one. ``hubs`` go in the join file."""
 
     join: str | None = None
     network: str | None = None
@@ -26,10 +26,10 @@ class Change:
 
 
 def read_table(image: Path) -> Table:
-    """Return the partitions of a raw image.
+    """Return the partition table of a raw image.
 
     Raises:
-        ImageError: it is none of ours, or cut short.
+        ImageError: it is not a Tutti image, or is truncated.
     """
     if not image.is_file():
         raise ImageError(f"cannot read {image}: there is no such file")
@@ -47,62 +47,62 @@ def read_table(image: Path) -> Table:
         raise ImageError(f"cannot use {image}: {problem}; {AGAIN}")
     end = max(each.start + each.size for each in table.partitions)
     if image.stat().st_size < end:
-        raise ImageError(f"cannot use {image}: it is cut short; {AGAIN}")
+        raise ImageError(f"cannot use {image}: it is truncated; {AGAIN}")
     return table
 
 
 def read_card(image: Path, table: Table) -> Card:
-    """Return what is on the partition TUTTI, unchecked.
+    """Return the contents of the TUTTI partition, without validating them.
 
     Raises:
         ImageError: the partition is damaged.
     """
     volume = fat.at(image, table[gpt.CARD], 0)
     try:
-        found = {each: fat.read(volume, each) for each in (card.JOIN, card.NETWORK)}
-        texts = {name: decoded(content or b"") for name, content in found.items()}
+        contents = {each: fat.read(volume, each) for each in (card.JOIN, card.NETWORK)}
+        texts = {name: decoded(content or b"") for name, content in contents.items()}
     except (ImageError, ValueError) as error:
         problem = f"cannot read partition {gpt.CARD} of {image}: it is damaged"
-        both = "name both --join and --network to write it anew"
-        raise ImageError(f"{problem}; {both} ({error})") from error
+        advice = "pass both --join and --network to recreate it"
+        raise ImageError(f"{problem}; {advice} ({error})") from error
     return Card(join=texts[card.JOIN], network=texts[card.NETWORK])
 
 
 def configure(image: Path, change: Change, now: float, report: Report) -> Card:
-    """Put another card into an image, raw or packed; return it.
+    """Rewrite the card of a raw or compressed image; return the new card.
 
-    The partition is made anew: nothing of an older join file stays in the image, nor
-    anything else that lay there. The image is replaced as a whole, or not at all.
+    The partition is reformatted, so no trace of an older join file or any other file
+    remains. The image is replaced atomically.
 
     Raises:
-        ConfigError: a device could not use what the card would hold.
-        ImageError: the image is none of ours or damaged, or the disk is full.
+        ConfigError: the new join or network file is invalid.
+        ImageError: the image is not Tutti's or is damaged, or the disk is full.
     """
     if not packing.is_packed(image):
         report("copying", 0.0)
         with packing.replacing(image, packing.PRIVATE) as part:
             read_table(image)
             tools.call("cp", "--sparse=always", image, part)
-            return _change(part, change, now)
+            return _rewrite_card(part, change, now)
     with workshop() as folder, packing.replacing(image, packing.PRIVATE) as part:
         raw = folder / "raw.img"
         packing.unpack(image, raw, between(report, 0.0, 0.3))
-        made = _change(raw, change, now)
+        new_card = _rewrite_card(raw, change, now)
         packing.pack(raw, part, between(report, 0.3, 1.0))
-        return made
+        return new_card
 
 
-def _change(raw: Path, change: Change, now: float) -> Card:
+def _rewrite_card(raw: Path, change: Change, now: float) -> Card:
     table = read_table(raw)
-    is_whole = change.join is not None and change.network is not None
-    before = Card() if is_whole else read_card(raw, table)
+    replaces_all = change.join is not None and change.network is not None
+    before = Card() if replaces_all else read_card(raw, table)
     join = before.join if change.join is None else change.join
     network = before.network if change.network is None else change.network
     if not join and change.hubs:
-        raise ConfigError("cannot set a hub: the image has no join file; name --join")
-    made = Card(
+        raise ConfigError("cannot set a hub: the image has no join file; pass --join")
+    new_card = Card(
         join=card.join_text(join, change.hubs, now) if join else "",
         network=card.network_text(network or card.NO_NETWORK, change.wifi),
     )
-    assemble.write_card(made, raw, table, int(now))
-    return made
+    assemble.write_card(new_card, raw, table, int(now))
+    return new_card

@@ -1,7 +1,6 @@
-"""Write an image to a disk, and read it back.
+"""Flash an image to a disk and verify it.
 
-The partition table goes last: a disk on which writing ended early has none, and boots
-nothing.
+The partition table is written last, so a partly written disk does not boot.
 """
 
 import errno
@@ -26,72 +25,72 @@ from edge.image.target import Target
 
 CHUNK = 4 * 1024 * 1024
 SYNC_EVERY = 16
-"""Chunks between two waits for the disk: a progress must not run ahead of it."""
+"""Syncing keeps the reported progress from running ahead of the disk."""
 READ_AGAIN, FORGET = 0x125F, 0x1261
-"""BLKRRPART and BLKFLSBUF of linux/fs.h: read the table, drop what is in memory."""
+"""The ioctls in linux/fs.h that reread the partition table and flush buffers."""
 WRITTEN = 0.7
-"""Which part of the work is done when everything is written, before it is read."""
+"""Fraction of the work that is done after writing and before verifying."""
 
 
 def look(device: Path) -> Target:
-    """Return what a device is and holds.
+    """Return a block device's type, size and contents.
 
     Raises:
-        ImageError: there is none, or it is no block device.
+        ImageError: it does not exist or is not a block device.
     """
     try:
         mode = device.stat().st_mode
     except OSError as error:
         raise ImageError(f"cannot use {device}: {error.strerror}") from error
     if not stat.S_ISBLK(mode):
-        raise ImageError(f"cannot write an image to {device}: it is no block device")
-    shown = ("--json", "--bytes", "--paths", "--output", target.COLUMNS)
-    found = target.parse(tools.call("lsblk", *shown, device.resolve()))
-    return found if found.holds else replace(found, holds=_probed(device))
+        raise ImageError(f"cannot write an image to {device}: it is not a block device")
+    args = ("--json", "--bytes", "--paths", "--output", target.COLUMNS)
+    disk = target.parse(tools.call("lsblk", *args, device.resolve()))
+    return disk if disk.holds else replace(disk, holds=_probe_contents(device))
 
 
-def _probed(device: Path) -> tuple[str, ...]:
-    """Look for ourselves: lsblk knows only what udev told it."""
+def _probe_contents(device: Path) -> tuple[str, ...]:
+    """Probe the device directly, because lsblk knows only what udev has seen."""
     try:
         table = gpt.parse(tools.call("sfdisk", "--json", device))
         return tuple(each.name or each.kind for each in table.partitions)
     except ImageError:
         pass
     try:
-        only = ("-s", "TYPE", "-s", "PTTYPE", "-s", "LABEL")
-        said = tools.call("blkid", "--probe", "-o", "value", *only, device)
+        tags = ("-s", "TYPE", "-s", "PTTYPE", "-s", "LABEL")
+        output = tools.call("blkid", "--probe", "-o", "value", *tags, device)
     except ImageError:
         return ()
-    return (" ".join(said.decode(errors="replace").split()),)
+    return (" ".join(output.decode(errors="replace").split()),)
 
 
 def flash(raw: Path, device: Path, report: Report) -> str:
-    """Write a raw image to a disk, wait for it, read it back; return its sha256.
+    """Write a raw image to a disk, sync and verify it; return its SHA-256.
 
     Raises:
-        ImageError: the disk is in use, does not take it, or returns something else.
+        ImageError: the disk is in use, a write fails, or verification fails.
     """
     try:
         with _open(device) as disk, raw.open("rb") as image:
             written = _write(image, disk, between(report, 0.0, WRITTEN))
-            read = _read(disk, raw.stat().st_size, between(report, WRITTEN, 1.0))
-            _tell(disk, READ_AGAIN)
+            read = _read_digest(disk, raw.stat().st_size, between(report, WRITTEN, 1.0))
+            _try_ioctl(disk, READ_AGAIN)
     except OSError as error:
         problem = f"cannot write to {device}: {error.strerror}"
-        raise ImageError(f"{problem}; what is on it is not whole") from error
+        raise ImageError(f"{problem}; the image on it is incomplete") from error
     if read != written:
-        problem = "it does not return what was written; throw it away"
-        raise ImageError(f"cannot trust {device}: {problem}")
+        problem = "the data read back differs from what was written; replace it"
+        raise ImageError(f"cannot verify {device}: {problem}")
     return written
 
 
 @contextmanager
 def _open(device: Path) -> Iterator[int]:
-    """Open a disk for us alone: the kernel refuses while anyone has it mounted."""
+    """Open a disk exclusively. The kernel refuses that while it is mounted."""
     try:
         disk = os.open(device, os.O_RDWR | os.O_EXCL | os.O_CLOEXEC)
     except OSError as error:
-        in_use = "it is in use: something of it is mounted, or part of a volume"
+        in_use = "it is in use: a partition is mounted or belongs to a volume"
         reason = in_use if error.errno == errno.EBUSY else error.strerror
         raise ImageError(f"cannot write to {device}: {reason}") from error
     try:
@@ -103,46 +102,48 @@ def _open(device: Path) -> Iterator[int]:
 def _write(image: IO[bytes], disk: int, report: Report) -> str:
     size = os.fstat(image.fileno()).st_size
     end = os.lseek(disk, 0, os.SEEK_END)
-    # The old table, and its second copy, which would be taken when ours is damaged.
+    # Erase the old table and its backup, which would be used if the new one is damaged.
     os.pwrite(disk, bytes(FIRST), 0)
     if end >= size + TAIL:
         os.pwrite(disk, bytes(TAIL), end - TAIL)
     os.fsync(disk)
     head = image.read(FIRST)
-    digest, place, count = hashlib.sha256(head), len(head), 0
+    digest, offset, count = hashlib.sha256(head), len(head), 0
     while chunk := image.read(CHUNK):
         digest.update(chunk)
-        _put(disk, chunk, place)
-        place, count = place + len(chunk), count + 1
+        _write_at(disk, chunk, offset)
+        offset, count = offset + len(chunk), count + 1
         if count % SYNC_EVERY == 0:
             os.fdatasync(disk)
-        report("writing", place / size)
+        report("writing", offset / size)
     os.fsync(disk)
-    _put(disk, head, 0)
+    _write_at(disk, head, 0)
     os.fsync(disk)
     return digest.hexdigest()
 
 
-def _put(disk: int, chunk: bytes, place: int) -> None:
+def _write_at(disk: int, chunk: bytes, offset: int) -> None:
     done = 0
     while done < len(chunk):
-        done += os.pwrite(disk, chunk[done:], place + done)
+        done += os.pwrite(disk, chunk[done:], offset + done)
 
 
-def _read(disk: int, size: int, report: Report) -> str:
-    """Return the sha256 of what the disk, and not our memory, holds."""
-    _tell(disk, FORGET)
+def _read_digest(disk: int, size: int, report: Report) -> str:
+    """Return the SHA-256 of the disk's contents, bypassing the page cache."""
+    _try_ioctl(disk, FORGET)
     os.posix_fadvise(disk, 0, 0, os.POSIX_FADV_DONTNEED)
-    digest, place = hashlib.sha256(), 0
-    while place < size and (chunk := os.pread(disk, min(CHUNK, size - place), place)):
+    digest, offset = hashlib.sha256(), 0
+    while offset < size and (
+        chunk := os.pread(disk, min(CHUNK, size - offset), offset)
+    ):
         digest.update(chunk)
-        place += len(chunk)
-        report("reading back", place / size)
+        offset += len(chunk)
+        report("verifying", offset / size)
     return digest.hexdigest()
 
 
-def _tell(disk: int, request: int) -> None:
-    """Ask the kernel a favour; a file has no partitions and nothing to forget."""
+def _try_ioctl(disk: int, request: int) -> None:
+    """Send an ioctl and ignore errors, which occur if the disk is a plain file."""
     try:
         fcntl.ioctl(disk, request)
     except OSError:

@@ -1,18 +1,20 @@
-"""The virtual machine an image is tried in: a small device, spelled for QEMU.
+"""The QEMU command line of a virtual device in which an image is tested.
 
-One processor, half a gigabyte, UEFI, a disk, a cable, a watchdog and a serial console.
+The device has one CPU, 512 MiB, UEFI, a disk, Ethernet, a watchdog and a serial
+console.
 """
 
 from collections.abc import Mapping
 from dataclasses import dataclass
 
 NODE_MEMORY = 512
-"""MiB; what the smallest devices that Tutti is for have."""
+"""The memory of the smallest devices that Tutti supports."""
 PROGRAMS: Mapping[str, str] = {
     "amd64": "qemu-system-x86_64",
     "arm64": "qemu-system-aarch64",
 }
-# q35 has the watchdog's bus; pointer authentication in software costs half the speed.
+# q35 has the bus that the watchdog needs. Emulating the standard pointer authentication
+# halves the speed.
 BOARDS: Mapping[str, tuple[str, ...]] = {
     "amd64": ("-machine", "q35", "-cpu", "max"),
     "arm64": ("-machine", "virt", "-cpu", "max,pauth-impdef=on"),
@@ -25,19 +27,19 @@ VARIABLES: Mapping[str, str] = {
     "amd64": "/usr/share/OVMF/OVMF_VARS_4M.fd",
     "arm64": "/usr/share/AAVMF/AAVMF_VARS.fd",
 }
-"""What a board's memory of settings holds when it leaves the factory."""
+"""The factory defaults of the UEFI variables."""
 FIRMWARE_PACKAGES: Mapping[str, str] = {"amd64": "ovmf", "arm64": "qemu-efi-aarch64"}
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Hardware:
-    """What one machine is made of.
+    """The hardware of a virtual device.
 
-    ``tap`` is the network device it is plugged in to, "" for QEMU's own network, where
-    this machine is 10.0.2.2. ``memory`` is in MiB, ``disk_size`` as qemu-img has it.
-    Of ``accelerators``, the first that works is taken; "tcg" works everywhere.
-    ``clock`` is what its clock says when switched on, as QEMU has it; ``more`` are
-    other words for QEMU.
+    ``tap`` is the TAP interface it connects to, or "" for QEMU's user network, where
+    the host is 10.0.2.2. ``memory`` is in MiB, and ``disk_size`` in qemu-img's
+    notation. The first of ``accelerators`` that works is used; "tcg" works everywhere.
+    ``clock`` is the time at power-on, as for ``-rtc base=``. ``extra_args`` are passed
+    to QEMU.
     """
 
     architecture: str
@@ -53,30 +55,32 @@ class Hardware:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Files:
-    """Where the machine's state is: its disk, its settings, what its console said."""
+    """The paths of a virtual device's disk, UEFI variables and console log."""
 
     disk: str
     variables: str
     console: str
 
 
-def command(hardware: Hardware, state: Files, enter: tuple[str, ...] = ()) -> list[str]:
-    """Return the command that runs the machine, with QMP on its stdin and stdout.
+def command(
+    hardware: Hardware, state: Files, prefix: tuple[str, ...] = ()
+) -> list[str]:
+    """Return the QEMU command, with QMP on its stdin and stdout.
 
-    ``enter`` stands before it and enters a namespace. The machine does not outlive
-    whoever started it.
+    ``prefix`` is a command that enters a namespace first. QEMU is killed when its
+    parent exits.
     """
-    machine = hardware.architecture
+    arch = hardware.architecture
     return [
-        *("setpriv", "--pdeathsig", "KILL", *enter),
-        PROGRAMS[machine],
-        *BOARDS[machine],
+        *("setpriv", "--pdeathsig", "KILL", *prefix),
+        PROGRAMS[arch],
+        *BOARDS[arch],
         *(word for each in hardware.accelerators for word in ("-accel", each)),
         *("-rtc", f"base={hardware.clock}"),
         *("-smp", "1", "-m", str(hardware.memory), "-display", "none", "-nodefaults"),
-        *_flash(FIRMWARE[machine], "on"),
+        *_flash(FIRMWARE[arch], "on"),
         *_flash(state.variables, "off"),
-        *("-drive", f"if=virtio,format=qcow2,file={_quoted(state.disk)}"),
+        *("-drive", f"if=virtio,format=qcow2,file={_escape(state.disk)}"),
         *("-netdev", _network(hardware.tap)),
         *("-device", f"virtio-net-pci,netdev=lan,mac={hardware.mac},romfile="),
         *(
@@ -85,14 +89,14 @@ def command(hardware: Hardware, state: Files, enter: tuple[str, ...] = ()) -> li
         ),
         *("-device", "i6300esb", "-watchdog-action", "reset"),
         *("-device", "virtio-rng-pci"),
-        *("-chardev", f"file,id=console,append=on,path={_quoted(state.console)}"),
+        *("-chardev", f"file,id=console,append=on,path={_escape(state.console)}"),
         *("-serial", "chardev:console", "-qmp", "stdio"),
         *hardware.more,
     ]
 
 
 def _flash(path: str, readonly: str) -> tuple[str, str]:
-    return ("-drive", f"if=pflash,format=raw,readonly={readonly},file={_quoted(path)}")
+    return ("-drive", f"if=pflash,format=raw,readonly={readonly},file={_escape(path)}")
 
 
 def _network(tap: str) -> str:
@@ -101,6 +105,6 @@ def _network(tap: str) -> str:
     return f"tap,id=lan,ifname={tap},script=no,downscript=no"
 
 
-def _quoted(path: str) -> str:
-    """Return a path as QEMU reads it inside of an option: commas twice."""
+def _escape(path: str) -> str:
+    """Escape a path for a QEMU option by doubling its commas."""
     return path.replace(",", ",,")

@@ -1,8 +1,8 @@
-"""Boot an image in QEMU: power on, cut the power, look at the console.
+"""Boot an image in QEMU: power it on and off, and read its console.
 
-A `Guest` keeps its disk (what it wrote on top of the image) and its firmware's
-settings in a folder, so it comes back as the same device. The image is never changed.
-Start it from a thread that lives on: with the thread, QEMU ends.
+A `QemuGuest` keeps its disk (an overlay on the image) and its UEFI variables in a
+folder, so it restarts as the same device. The image is never changed. Start it from a
+long-lived thread, because QEMU is killed when that thread ends.
 """
 
 import math
@@ -16,115 +16,116 @@ from edge.image.content import tools
 from edge.image.machine import Files, Hardware
 
 STARTS_WITHIN = 0.5
-"""Seconds in which QEMU finds out that it cannot."""
+"""Seconds to wait for QEMU to fail at start-up."""
 OFF_WITHIN = 60.0
-"""Seconds for a device to shut down; with TCG on a busy machine it takes half."""
+"""Seconds. With TCG emulation on a busy machine, a shutdown takes half of this."""
 DIES_WITHIN = 5.0
 LOOK_EVERY = 0.1
 LAST = 2000
-"""Characters of a console that an error repeats."""
+"""Characters of console output that an error message quotes."""
 HANDSHAKE = b'{"execute":"qmp_capabilities"}\n'
 POWER_BUTTON = b'{"execute":"system_powerdown"}\n'
 
 
 class Guest:
-    """One virtual device with the image on its disk."""
+    """A virtual device that boots from an image."""
 
     def __init__(
         self,
         image: Path,
         folder: Path,
         hardware: Hardware,
-        enter: tuple[str, ...] = (),
+        prefix: tuple[str, ...] = (),
     ) -> None:
-        """``enter`` is put before QEMU's command, to be where ``hardware.tap`` is."""
+        """``prefix`` is a command that enters the namespace of ``hardware.tap``."""
         self.folder = folder
         self.hardware = hardware
         self._image = image
-        self._enter = enter
+        self._prefix = prefix
         self._process: subprocess.Popen[bytes] | None = None
-        self._begins_at = 0
+        self._console_offset = 0
 
     def start(self) -> None:
-        """Switch it on; on again is fine.
+        """Power the device on, unless it is already running.
 
         Raises:
-            ImageError: a program or firmware is missing, or QEMU refuses.
+            ImageError: a program or firmware is missing, or QEMU fails to start.
         """
         if self.is_running:
             return
         self._prepare()
-        command = machine.command(self.hardware, self._files, self._enter)
-        for program in (command[0], *self._enter[:1], self._program):
+        command = machine.command(self.hardware, self._files, self._prefix)
+        for program in (command[0], *self._prefix[:1], self._program):
             tools.find(program)
-        with (self.folder / "qmp.log").open("wb") as said, self._log.open("wb") as log:
+        with (
+            (self.folder / "qmp.log").open("wb") as qmp_log,
+            self._log.open("wb") as log,
+        ):
             self._process = subprocess.Popen(
                 command,
                 stdin=subprocess.PIPE,
-                stdout=said,
+                stdout=qmp_log,
                 stderr=log,
                 env=tools.environment(),
                 start_new_session=True,
             )
         self._check_started()
-        self._say(HANDSHAKE)
+        self._send_qmp(HANDSHAKE)
 
     @property
     def is_running(self) -> bool:
-        """Whether the machine has power."""
         return self._process is not None and self._process.poll() is None
 
     def kill(self) -> None:
-        """Cut the power, at once; nothing is written any more."""
+        """Cut the power immediately, so that nothing more is written."""
         if self._process is not None:
             self._process.kill()
             self._process.wait(DIES_WITHIN)
             self._close()
 
-    def power_off(self, within: float = OFF_WITHIN) -> None:
-        """Press the power button, wait; after ``within`` seconds cut the power."""
+    def power_off(self, timeout: float = OFF_WITHIN) -> None:
+        """Press the power button, and cut the power after ``timeout`` seconds."""
         self.press()
-        if not self._ends_within(within):
+        if not self._ends_within(timeout):
             self.kill()
         self._close()
 
     def press(self) -> None:
-        """Press the power button."""
-        self._say(POWER_BUTTON)
+        self._send_qmp(POWER_BUTTON)
 
     def console(self) -> str:
-        """Return what the serial console said since the last start."""
+        """Return the serial console output since the last start."""
         path = Path(self._files.console)
         if not path.exists():
             return ""
         with path.open("rb") as file:
-            file.seek(self._begins_at)
+            file.seek(self._console_offset)
             return file.read().decode(errors="replace").replace("\r", "")
 
     def wait_for(self, text: str, seconds: float) -> str:
-        """Return the console once it has said ``text`` since the last start.
+        """Wait until ``text`` appears on the console; return the console output.
 
         Raises:
-            ImageError: it did not within ``seconds``, or the machine is off.
+            ImageError: the time ran out, or the device is off.
         """
         for _ in range(math.ceil(seconds / LOOK_EVERY) + 1):
             is_running = self.is_running
-            said = self.console()
-            if text in said:
-                return said
+            output = self.console()
+            if text in output:
+                return output
             if not is_running or self._ends_within(LOOK_EVERY):
                 break
-        why = f"after {seconds:g} s" if self.is_running else "and is off"
-        problem = f"cannot see {text!r} on the console of {self.folder.name} {why}"
-        raise ImageError(f"{problem}; it said last:\n{self.console()[-LAST:]}")
+        detail = f"after {seconds:g} s" if self.is_running else "(powered off)"
+        problem = f"cannot see {text!r} on the console of {self.folder.name} {detail}"
+        raise ImageError(f"{problem}; last output:\n{self.console()[-LAST:]}")
 
     @property
     def pid(self) -> int:
-        """The number of QEMU's process, 0 while the machine is off."""
+        """QEMU's process ID, or 0 while the device is off."""
         return self._process.pid if self._process and self.is_running else 0
 
     def forget(self) -> None:
-        """Make it a device that was never switched on."""
+        """Power off and delete the device's disk and UEFI variables."""
         self.kill()
         shutil.rmtree(self.folder, ignore_errors=True)
 
@@ -145,19 +146,19 @@ class Guest:
         return machine.PROGRAMS[self.hardware.architecture]
 
     def _prepare(self) -> None:
-        """Make disk and settings, unless they are there and of this image."""
-        image, is_of = self._image.resolve(), self.folder / "image"
+        """Create the disk and UEFI variables, unless they exist for this image."""
+        image, stamp_file = self._image.resolve(), self.folder / "image"
         stat = image.stat()
-        mark = f"{image} {stat.st_size} {stat.st_mtime_ns}\n"
-        if not is_of.exists() or is_of.read_text() != mark:
+        stamp = f"{image} {stat.st_size} {stat.st_mtime_ns}\n"
+        if not stamp_file.exists() or stamp_file.read_text() != stamp:
             self.forget()
             self.folder.mkdir(parents=True)
-            self._make(image)
-            is_of.write_text(mark)
+            self._create_disk(image)
+            stamp_file.write_text(stamp)
         console = Path(self._files.console)
-        self._begins_at = console.stat().st_size if console.exists() else 0
+        self._console_offset = console.stat().st_size if console.exists() else 0
 
-    def _make(self, image: Path) -> None:
+    def _create_disk(self, image: Path) -> None:
         factory = Path(machine.VARIABLES[self.hardware.architecture])
         if not factory.exists():
             package = machine.FIRMWARE_PACKAGES[self.hardware.architecture]
@@ -172,8 +173,8 @@ class Guest:
         if not self._ends_within(STARTS_WITHIN):
             return
         self._close()
-        said = self._log.read_text(errors="replace").strip()[-LAST:]
-        raise ImageError(f"cannot switch on {self.folder.name}: {said}")
+        log = self._log.read_text(errors="replace").strip()[-LAST:]
+        raise ImageError(f"cannot power on {self.folder.name}: {log}")
 
     def _ends_within(self, seconds: float) -> bool:
         if self._process is not None:
@@ -183,12 +184,12 @@ class Guest:
                 return False
         return True
 
-    def _say(self, words: bytes) -> None:
-        """Say something to QEMU; to one that is gone, nothing."""
+    def _send_qmp(self, command: bytes) -> None:
+        """Send a QMP command; do nothing if QEMU has exited."""
         if self._process is None or self._process.stdin is None:
             return
         try:
-            self._process.stdin.write(words)
+            self._process.stdin.write(command)
             self._process.stdin.flush()
         except (OSError, ValueError):
             return

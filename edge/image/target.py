@@ -1,7 +1,4 @@
-"""A disk to be overwritten: what it is, what is on it, and why it must not be.
-
-Pure: `parse` reads what lsblk printed, `refusal` decides.
-"""
+"""The target disk for flashing, and the safety checks before overwriting it."""
 
 import json
 from collections.abc import Iterator, Mapping
@@ -12,16 +9,16 @@ from edge.image.layout.gpt import MIB, SECTOR
 
 COLUMNS = "NAME,TYPE,SIZE,MODEL,TRAN,RO,FSTYPE,LABEL,PARTLABEL,MOUNTPOINTS,LOG-SEC"
 WHOLE = frozenset({"disk", "loop"})
-"""Kinds of lsblk's that are a whole disk."""
+"""The lsblk types that are a whole disk rather than a partition."""
 SYSTEM = frozenset({"/", "/boot", "/boot/efi", "/usr", "/var", "/home", "[SWAP]"})
 STATE_LEAST = 640 * MIB
-"""Room the device's own partition needs: 512 MiB and the spare eighth of it all."""
+"""Space for the state partition: 512 MiB, plus an eighth of the total as spare."""
 GIGABYTE = 1e9
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Target:
-    """One block device; ``holds`` says what is on it, a line for each part."""
+    """A block device. ``contents`` describes each of its partitions in one line."""
 
     path: str
     kind: str
@@ -29,80 +26,82 @@ class Target:
     model: str = ""
     is_read_only: bool = False
     sector: int = SECTOR
-    """Bytes of its sectors, by which the partition table counts."""
+    """In bytes. The partition table counts in sectors."""
     holds: tuple[str, ...] = ()
     mounted: tuple[str, ...] = ()
 
     @property
     def title(self) -> str:
-        """What a person knows it by."""
+        """The path, model and size, for display."""
         model = f"{self.model}, " if self.model else ""
         return f"{self.path} ({model}{self.size / GIGABYTE:.1f} GB)"
 
 
-def parse(printed: bytes) -> Target:
-    """Return the device that ``lsblk --json --bytes --paths`` printed."""
-    found = json.loads(printed)["blockdevices"][0]
-    parts = tuple(_all(found))
-    bus, model = (str(found.get(key) or "").strip() for key in ("tran", "model"))
+def parse(output: bytes) -> Target:
+    """Parse the output of ``lsblk --json --bytes --paths``."""
+    device = json.loads(output)["blockdevices"][0]
+    parts = tuple(_walk(device))
+    bus, model = (str(device.get(key) or "").strip() for key in ("tran", "model"))
     return Target(
-        path=str(found["name"]),
-        kind=str(found["type"]),
-        size=int(found["size"] or 0),
+        path=str(device["name"]),
+        kind=str(device["type"]),
+        size=int(device["size"] or 0),
         model=f"{model} ({bus})" if model and bus else model or bus,
-        is_read_only=bool(found["ro"]),
-        sector=int(found.get("log-sec") or SECTOR),
-        holds=tuple(_line(each) for each in parts[1:] or parts if _says(each)),
+        is_read_only=bool(device["ro"]),
+        sector=int(device.get("log-sec") or SECTOR),
+        holds=tuple(
+            _describe(each) for each in parts[1:] or parts if _has_content(each)
+        ),
         mounted=tuple(place for each in parts for place in _mounts(each)),
     )
 
 
 def refusal(target: Target, image_bytes: int) -> str:
-    """Return why an image must not be written there, "" when it may."""
+    """Return why an image must not be written to ``target``, or "" if it may."""
     if target.kind not in WHOLE:
         return f"it is a {target.kind}, not a whole disk"
-    return _use(target) or _unfit(target, image_bytes + STATE_LEAST)
+    return _in_use_reason(target) or _unbootable_reason(
+        target, image_bytes + STATE_LEAST
+    )
 
 
-def _use(target: Target) -> str:
-    """Return what this machine does with it."""
+def _in_use_reason(target: Target) -> str:
     if system := sorted(SYSTEM & set(target.mounted)):
         return f"this machine runs from it ({', '.join(system)})"
     if target.mounted:
-        places = ", ".join(sorted(target.mounted))
-        return f"it is in use; unmount {places} first"
+        mounts = ", ".join(sorted(target.mounted))
+        return f"it is in use; unmount {mounts} first"
     return ""
 
 
-def _unfit(target: Target, needed: int) -> str:
-    """Return why no device would start from it."""
+def _unbootable_reason(target: Target, needed: int) -> str:
     if target.is_read_only:
-        return "it is read-only; look for a switch on the card"
+        return "it is read-only; check the card's write-protect switch"
     if target.sector != SECTOR:
-        problem = f"its sectors have {target.sector} bytes, an image's {SECTOR}"
-        return f"{problem}; format it for those (nvme format), or use another disk"
+        problem = f"its sectors have {target.sector} bytes, but images need {SECTOR}"
+        return f"{problem}; reformat it (nvme format), or use another disk"
     if target.size < needed:
         has, needs = target.size / GIGABYTE, needed / GIGABYTE
         return f"it is too small: it has {has:.1f} GB, the device needs {needs:.1f} GB"
     return ""
 
 
-def _all(found: Mapping[str, Any]) -> Iterator[Mapping[str, Any]]:
-    yield found
-    for each in found.get("children") or ():
-        yield from _all(each)
+def _walk(device: Mapping[str, Any]) -> Iterator[Mapping[str, Any]]:
+    yield device
+    for each in device.get("children") or ():
+        yield from _walk(each)
 
 
-def _mounts(found: Mapping[str, Any]) -> list[str]:
-    return [each for each in found.get("mountpoints") or () if each]
+def _mounts(device: Mapping[str, Any]) -> list[str]:
+    return [each for each in device.get("mountpoints") or () if each]
 
 
-def _says(found: Mapping[str, Any]) -> bool:
-    return any(found.get(key) for key in ("fstype", "label", "partlabel", "children"))
+def _has_content(device: Mapping[str, Any]) -> bool:
+    return any(device.get(key) for key in ("fstype", "label", "partlabel", "children"))
 
 
-def _line(found: Mapping[str, Any]) -> str:
-    words = (found.get("partlabel"), found.get("fstype"), found.get("label"))
-    said = " ".join(dict.fromkeys(str(each) for each in words if each))
-    size = int(found.get("size") or 0) / GIGABYTE
-    return f"{found['name']}: {said or found['type']}, {size:.1f} GB"
+def _describe(device: Mapping[str, Any]) -> str:
+    fields = (device.get("partlabel"), device.get("fstype"), device.get("label"))
+    text = " ".join(dict.fromkeys(str(each) for each in fields if each))
+    size = int(device.get("size") or 0) / GIGABYTE
+    return f"{device['name']}: {text or device['type']}, {size:.1f} GB"

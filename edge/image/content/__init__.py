@@ -1,1 +1,1 @@
-"""Open this to change what is in an image."""
+"""The contents of a device image: Debian, Tutti's files, Python and the SBOM."""

@@ -1,7 +1,7 @@
-"""The bill of materials of an image: SPDX 2.3 as JSON, from lists of what is installed.
+"""Generate an image's software bill of materials (SBOM) as SPDX 2.3 JSON.
 
-Shapes and field names: the SPDX 2.3 specification, and Debian's and PyPI's package URLs
-(purl). No clock: the time in it is the build's SOURCE_DATE_EPOCH.
+Field names follow the SPDX 2.3 specification and the package URLs (purl) of Debian and
+PyPI. The only timestamp is the build's SOURCE_DATE_EPOCH.
 """
 
 import hashlib
@@ -12,13 +12,13 @@ from datetime import UTC, datetime
 from typing import Any
 
 NAMESPACE = "https://spdx.org/spdxdocs"
-"""Where SPDX lets documents without a home of their own live."""
+"""The namespace that SPDX offers to documents without a URL of their own."""
 ROOT = "SPDXRef-Image"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True, order=True)
 class Entry:
-    """One installed package; ``url`` is its purl, ``origin`` what it was built from."""
+    """An installed package; ``url`` is its purl, ``origin`` its source package."""
 
     name: str
     version: str
@@ -26,19 +26,19 @@ class Entry:
     origin: str = ""
 
 
-def debian(listed: str, distribution: str = "debian-12") -> list[Entry]:
-    """Return the entries of a list: name=version=arch=source=source version, a line."""
+def debian(listing: str, distribution: str = "debian-12") -> list[Entry]:
+    """Parse lines of the form ``name=version=arch=source=source_version``."""
     entries = []
-    for line in listed.splitlines():
-        name, version, machine, source, source_version = line.split("=")
-        url = f"pkg:deb/debian/{name}@{version}?arch={machine}&distro={distribution}"
+    for line in listing.splitlines():
+        name, version, arch, source, source_version = line.split("=")
+        url = f"pkg:deb/debian/{name}@{version}?arch={arch}&distro={distribution}"
         origin = f"{source} {source_version}"
         entries.append(Entry(name=name, version=version, url=url, origin=origin))
     return sorted(entries)
 
 
 def python(lock: str) -> list[Entry]:
-    """Return the entries of a requirements file with pins: ``name==version`` a line."""
+    """Parse the ``name==version`` lines of a requirements file."""
     pins = (
         line.split()[0].split("==")
         for line in lock.splitlines()
@@ -51,12 +51,12 @@ def python(lock: str) -> list[Entry]:
 
 
 def pinned(entries: Iterable[Entry]) -> str:
-    """Return one purl a line: what to compare when two images differ."""
+    """Return one package URL per line, for comparing two images."""
     return "".join(f"{entry.url}\n" for entry in sorted(entries, key=lambda e: e.url))
 
 
 def write(title: str, version: str, entries: Iterable[Entry], epoch: int) -> str:
-    """Return the bill of the image ``title``, whose root has the digest ``version``."""
+    """Return an image's SBOM; ``version`` is the digest of its root file system."""
     listed = list(entries)
     created = datetime.fromtimestamp(epoch, UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
     name = f"{title} {version[:12]}"
@@ -86,8 +86,8 @@ def _image(title: str, version: str) -> dict[str, Any]:
 
 
 def _package(entry: Entry) -> dict[str, Any]:
-    shown = {
-        "SPDXID": _reference(entry),
+    fields = {
+        "SPDXID": _spdx_id(entry),
         "name": entry.name,
         "versionInfo": entry.version,
         "downloadLocation": "NOASSERTION",
@@ -100,7 +100,7 @@ def _package(entry: Entry) -> dict[str, Any]:
             }
         ],
     }
-    return shown | (
+    return fields | (
         {"sourceInfo": f"built from {entry.origin}"} if entry.origin else {}
     )
 
@@ -109,12 +109,12 @@ def _contains(entry: Entry) -> dict[str, str]:
     return {
         "spdxElementId": ROOT,
         "relationshipType": "CONTAINS",
-        "relatedSpdxElement": _reference(entry),
+        "relatedSpdxElement": _spdx_id(entry),
     }
 
 
-def _reference(entry: Entry) -> str:
-    """Return an identifier: letters, digits, dots and dashes are all SPDX allows."""
+def _spdx_id(entry: Entry) -> str:
+    """Return an SPDX ID, which may contain only letters, digits, dots and dashes."""
     kind = entry.url.split(":", 1)[1].split("/", 1)[0]
     safe = "".join(c if c.isalnum() or c in ".-" else "-" for c in entry.name)
     return f"SPDXRef-{kind}-{safe}"

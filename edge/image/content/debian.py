@@ -1,8 +1,8 @@
-"""From a recipe to the parts of an image: installs Debian, and takes it apart.
+"""Install Debian as a recipe describes it, and extract the parts of an image.
 
-mmdebstrap installs the packages into a tar, with our files copied in and our hooks run;
-tar2sqfs makes the root file system of it. Root's powers are not needed where
-the machine lets users have namespaces.
+mmdebstrap installs the packages into a tar archive, copies in Tutti's files and runs
+the hooks. tar2sqfs converts the archive to the root file system. Root is not needed if
+the machine allows user namespaces.
 """
 
 import hashlib
@@ -15,13 +15,13 @@ from edge.image.content.parts import Parts, Wishes
 from edge.image.content.recipe import Recipe
 
 Report = Callable[[str, float], None]
-"""Told what is being done, and which part of all of it is done: 0 to 1."""
+"""Called with the current activity and the overall progress from 0 to 1."""
 BLOCK = "262144"
-"""Bytes of a squashfs block: larger ones save 2 % and cost memory at every read."""
+"""Larger blocks save 2 % of space but cost memory on every read."""
 OUT = "tutti-out"
-"""Where the last hook leaves what does not become the root: `Parts` but ``root``."""
+"""Where the last hook leaves all `ImageParts` other than the root file system."""
 LEVEL = "level=9"
-"""zstd's: 15 saves 7 % of the root and takes six times as long."""
+"""Level 15 makes the root 7 % smaller but takes six times as long."""
 SQUASH = (
     "tar2sqfs",
     "--quiet",
@@ -32,60 +32,61 @@ SQUASH = (
     f"--block-size={BLOCK}",
 )
 SETTING_UP, INSTALLED = 0.15, 0.75
-"""Which part of the work is done when packages begin to be set up, and afterwards."""
+"""Overall progress before and after the packages are installed."""
 STEP = 0.0013
-"""Part of the work that a line about a package stands for: 230 are told of twice."""
+"""Progress per line of dpkg output. There are two lines for each of 230 packages."""
 
 
-def stage(of: Recipe, wishes: Wishes, folder: Path, report: Report) -> Parts:
-    """Return the parts of an image; they are files in ``folder``, which is empty.
+def stage(spec: Recipe, options: Wishes, folder: Path, report: Report) -> Parts:
+    """Build the parts of an image as files in the empty directory ``folder``.
 
     Raises:
-        ImageError: a program is missing or failed; says which, with its last words.
+        ImageError: a tool is missing or failed; includes its last output.
     """
     report("building edge-node", 0.0)
-    payload.make(of, wishes, folder / "payload")
-    _install(of, wishes, folder, report)
-    return _parts(of, folder, report)
+    payload.make(spec, options, folder / "payload")
+    _install(spec, options, folder, report)
+    return _collect_parts(spec, folder, report)
 
 
-def _install(of: Recipe, wishes: Wishes, folder: Path, report: Report) -> None:
-    done = SETTING_UP
+def _install(spec: Recipe, options: Wishes, folder: Path, report: Report) -> None:
+    progress = SETTING_UP
 
-    def heard(line: str) -> None:
-        nonlocal done
+    def on_line(line: str) -> None:
+        nonlocal progress
         if line.startswith(("Setting up ", "Unpacking ")):
-            done = min(done + STEP, INSTALLED)
-            report(line.partition(" (")[0].lower(), done)
+            progress = min(progress + STEP, INSTALLED)
+            report(line.partition(" (")[0].lower(), progress)
 
     report("fetching packages", SETTING_UP / 2)
-    # The initrd is made once, by our hook: the kernel's package would make it when
-    # half of what goes into it is there, and then again.
-    epoch = str(payload.epoch_of(of.common))
+    # Our hook builds the initrd once. The kernel package would build it twice, the
+    # first time before all of its contents are installed.
+    epoch = str(payload.epoch_of(spec.common))
     extra = {"SOURCE_DATE_EPOCH": epoch, "INITRD": "No"}
-    tools.follow(*command(of, wishes, folder), heard=heard, extra=extra)
+    tools.follow(*command(spec, options, folder), heard=on_line, extra=extra)
 
 
-def command(of: Recipe, wishes: Wishes, folder: Path) -> list[str]:
-    """Return the command that writes ``folder``/root.tar, and boot files to ``out``."""
-    hooks = of.common / "hooks"
-    components = "main,non-free-firmware" if wishes.has_firmware else "main"
+def command(spec: Recipe, options: Wishes, folder: Path) -> list[str]:
+    """Return the command that writes root.tar and the boot files to ``folder``."""
+    hooks = spec.common / "hooks"
+    components = "main,non-free-firmware" if options.has_firmware else "main"
     return [
         "mmdebstrap",
         "--verbose",
         "--variant=essential",
-        # Our hook cleans more thoroughly, and theirs stumbles over what it removed.
+        # Our hook cleans more thoroughly, and the built-in cleanup fails on the files
+        # that it removed.
         "--skip=cleanup",
-        f"--architectures={of.architecture}",
+        f"--architectures={spec.architecture}",
         f"--components={components}",
-        f"--include={','.join(recipe.packages(of, wishes))}",
-        *(f"--dpkgopt={each}" for each in recipe.excludes(of)),
+        f"--include={','.join(recipe.packages(spec, options))}",
+        *(f"--dpkgopt={each}" for each in recipe.excludes(spec)),
         f'--essential-hook={_quoted(hooks / "essential")} "$1"',
         f"--customize-hook=sync-in {_quoted(folder / 'payload')} /",
         f'--customize-hook={_quoted(hooks / "customize")} "$1"',
         f"--customize-hook=copy-out /{OUT} {_quoted(folder)}",
         f'--customize-hook=rm -rf "$1"/{OUT}',
-        of.suite,
+        spec.suite,
         str(folder / "root.tar"),
     ]
 
@@ -95,12 +96,12 @@ def _quoted(path: Path) -> str:
     return shlex.quote(str(path))
 
 
-def _parts(of: Recipe, folder: Path, report: Report) -> Parts:
+def _collect_parts(spec: Recipe, folder: Path, report: Report) -> Parts:
     report("compressing the root file system", INSTALLED)
     root, out, epoch = (
         folder / "root.squashfs",
         folder / OUT,
-        payload.epoch_of(of.common),
+        payload.epoch_of(spec.common),
     )
     tar = folder / "root.tar"
     tools.call(*SQUASH, root, data=tar, extra={"SOURCE_DATE_EPOCH": str(epoch)})
@@ -109,20 +110,20 @@ def _parts(of: Recipe, folder: Path, report: Report) -> Parts:
     digest = _digest(root)
     entries = [
         *bill.debian((out / "packages").read_text()),
-        *bill.python((of.common / "requirements.lock").read_text()),
+        *bill.python((spec.common / "requirements.lock").read_text()),
     ]
-    listed, spdx = folder / "packages", folder / "spdx.json"
-    listed.write_text(bill.pinned(entries))
-    spdx.write_text(bill.write(of.title, digest, entries, epoch))
+    package_list, spdx = folder / "packages", folder / "spdx.json"
+    package_list.write_text(bill.pinned(entries))
+    spdx.write_text(bill.write(spec.title, digest, entries, epoch))
     return Parts(
-        architecture=of.architecture,
-        title=of.title,
+        architecture=spec.architecture,
+        title=spec.title,
         root=root,
         kernel=out / "vmlinuz",
         initrd=out / "initrd.img",
         loader=out / "loader.efi",
-        options=recipe.options(of),
-        packages=listed,
+        options=recipe.options(spec),
+        packages=package_list,
         bill=spdx,
         extra=extras(out / "esp"),
         epoch=epoch,
@@ -130,9 +131,9 @@ def _parts(of: Recipe, folder: Path, report: Report) -> Parts:
 
 
 def extras(folder: Path) -> tuple[tuple[str, Path], ...]:
-    """Return what a board's ROM reads from the ESP, by its path there."""
-    found = sorted(path for path in folder.rglob("*") if path.is_file())
-    return tuple((str(path.relative_to(folder)), path) for path in found)
+    """Return the files that a board's boot ROM reads, by their path in the ESP."""
+    paths = sorted(path for path in folder.rglob("*") if path.is_file())
+    return tuple((str(path.relative_to(folder)), path) for path in paths)
 
 
 def _digest(path: Path) -> str:

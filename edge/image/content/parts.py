@@ -1,19 +1,19 @@
-"""What an image is made of, before it is one: finished files in a work folder."""
+"""Types for an image build: its options, and the files that an image consists of."""
 
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Literal
 
 Architecture = Literal["amd64", "arm64"]
-"""Debian's names of the machines that images exist for."""
+"""The supported CPU architectures, by their Debian names."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Wishes:
-    """What the operator asked for besides the recipe.
+    """The operator's options for a build, in addition to the recipe.
 
-    ``ssh_key`` is the text of one public key, "" for no SSH server at all;
-    ``has_firmware`` adds the recipe's non-free firmware.
+    ``ssh_key`` is one public key, or "" for no SSH server. ``has_firmware`` adds the
+    recipe's non-free firmware.
     """
 
     ssh_key: str = ""
@@ -22,13 +22,13 @@ class Wishes:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Parts:
-    """The finished parts of an image; every path is a file in the work folder.
+    """The built files that an image is assembled from, all in the work directory.
 
     ``root`` is a squashfs, ``loader`` the EFI binary of systemd-boot, ``options`` the
-    kernel's command line, ``packages`` one ``name=version`` a line, ``bill`` the SBOM
-    (SPDX 2.3, JSON). ``extra`` are more files of the ESP, by their path there: firmware
-    that a board's ROM reads. ``epoch`` is SOURCE_DATE_EPOCH, in seconds since 1970:
-    the only time that may appear in an image.
+    kernel command line, ``packages`` the package list and ``sbom`` an SPDX 2.3 JSON
+    file. ``extra`` are further files by their path in the ESP, such as firmware for a
+    board's boot ROM. ``epoch`` is SOURCE_DATE_EPOCH (Unix time), the only timestamp
+    that may appear in an image.
     """
 
     architecture: Architecture

@@ -1,6 +1,6 @@
-"""What is copied into an image over Debian: settings, units, Python, wishes.
+"""The files that an image adds to Debian: settings, units, Python and the SSH key.
 
-Everything in it has the same modes and times whoever builds, and whenever.
+File modes and timestamps are normalised, so that builds are reproducible.
 """
 
 import os
@@ -16,51 +16,51 @@ from edge.image.content.recipe import Recipe
 from edge.install import apparmor, hook
 
 FALLBACK_EPOCH = 1_735_689_600
-"""2025-01-01: for a source without history, so that it builds the same twice."""
+"""2025-01-01. Keeps builds reproducible when the source has no git history."""
 UNITS = "usr/lib/systemd/system"
 CONFIGURATION = re.compile(r"^ConfigurationDirectory=(.*)$", re.MULTILINE)
 
 
-def make(of: Recipe, wishes: Wishes, folder: Path) -> None:
-    """Make the payload in ``folder``, which does not exist yet.
+def make(recipe: Recipe, options: Wishes, folder: Path) -> None:
+    """Create the payload in the new directory ``folder``.
 
     Raises:
-        ImageError: our wheel cannot be built, or others' are missing for the target.
+        ImageError: Tutti's wheel cannot be built, or a dependency has no wheel.
     """
-    source = source_of(of.common)
-    furnish(source, of.common, folder)
-    lock = of.common / "requirements.lock"
-    wheels.install(source, lock, of.architecture, folder)
-    called = folder / hook.FOLDER[1:] / hook.NAME
-    called.parent.mkdir(parents=True)
-    called.write_text(hook.definition(f"/{wheels.HOME}/{wheels.PACKAGES}"))
-    fulfil(folder, wishes)
-    level(folder, epoch_of(of.common))
+    source = source_of(recipe.common)
+    furnish(source, recipe.common, folder)
+    lock = recipe.common / "requirements.lock"
+    wheels.install(source, lock, recipe.architecture, folder)
+    hook_file = folder / hook.FOLDER[1:] / hook.NAME
+    hook_file.parent.mkdir(parents=True)
+    hook_file.write_text(hook.definition(f"/{wheels.HOME}/{wheels.PACKAGES}"))
+    fulfil(folder, options)
+    level(folder, epoch_of(recipe.common))
 
 
 def source_of(common: Path) -> Path:
-    """Return where our packages are: in the clone of the recipes, or beside edgectl."""
+    """Return Tutti's source: the recipes' git clone, or edgectl's site-packages."""
     clone = common.parent.parent
     is_clone = (clone / "pyproject.toml").is_file()
     return clone if is_clone else Path(edge.__file__).parents[1]
 
 
 def epoch_of(common: Path) -> int:
-    """Return SOURCE_DATE_EPOCH: as set, else the newest commit's time."""
-    if given := os.environ.get("SOURCE_DATE_EPOCH", ""):
-        return int(given)
+    """Return SOURCE_DATE_EPOCH if it is set, or else the last commit's time."""
+    if value := os.environ.get("SOURCE_DATE_EPOCH", ""):
+        return int(value)
     try:
-        shown = tools.call("git", "-C", common, "log", "-1", "--format=%ct")
-        return int(shown)
+        output = tools.call("git", "-C", common, "log", "-1", "--format=%ct")
+        return int(output)
     except (ImageError, ValueError):
         return FALLBACK_EPOCH
 
 
 def furnish(source: Path, common: Path, payload: Path) -> None:
-    """Copy settings and units, and make the folders that units want below /etc.
+    """Copy settings and units, and create each unit's ``ConfigurationDirectory``.
 
-    Elsewhere systemd makes them when it starts a unit; a read-only /etc it cannot
-    change, and the unit would never start.
+    systemd normally creates those itself, but cannot in a read-only /etc, and the unit
+    would then never start.
     """
     shutil.copytree(common / "tree", payload, symlinks=True)
     # Has no effect unless a recipe adds the package apparmor.
@@ -69,26 +69,26 @@ def furnish(source: Path, common: Path, payload: Path) -> None:
     rules.write_text(apparmor.RULES.text)
     shutil.copytree(source / "node" / "systemd", payload / UNITS, dirs_exist_ok=True)
     for unit in filter(Path.is_file, (payload / UNITS).rglob("*")):
-        for wanted in CONFIGURATION.findall(unit.read_text()):
-            for name in wanted.split():
+        for names in CONFIGURATION.findall(unit.read_text()):
+            for name in names.split():
                 (payload / "etc" / name).mkdir(parents=True, exist_ok=True)
 
 
-def fulfil(payload: Path, wishes: Wishes) -> None:
-    """Put in what the operator asked for; leave out what only others need."""
-    if not wishes.ssh_key:
+def fulfil(payload: Path, options: Wishes) -> None:
+    """Install the operator's SSH key, or remove the SSH files if there is none."""
+    if not options.ssh_key:
         shutil.rmtree(payload / "etc" / "ssh")
         (payload / UNITS / "tutti-ssh-keys.service").unlink()
         return
     keys = payload / "etc" / "tutti" / "authorized_keys"
     keys.parent.mkdir(exist_ok=True)
-    keys.write_text(f"{wishes.ssh_key.strip()}\n")
+    keys.write_text(f"{options.ssh_key.strip()}\n")
 
 
 def level(payload: Path, epoch: int) -> None:
-    """Give files the same modes and times whoever builds, and whenever."""
+    """Set fixed file modes and timestamps, so that builds are reproducible."""
     for path in (payload, *sorted(payload.rglob("*"))):
         if not path.is_symlink():
-            is_open = path.is_dir() or bool(path.stat().st_mode & 0o100)
-            path.chmod(0o755 if is_open else 0o644)
+            is_executable = path.is_dir() or bool(path.stat().st_mode & 0o100)
+            path.chmod(0o755 if is_executable else 0o644)
         os.utime(path, (epoch, epoch), follow_symlinks=False)

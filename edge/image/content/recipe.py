@@ -1,8 +1,8 @@
-"""A recipe: one folder of ``firmware-images/``, read and checked, and what it installs.
+"""Read and validate an image recipe, which is a folder in ``firmware-images/``.
 
-``recipe.toml`` says what is special about an image; ``common/`` beside the recipes
-holds what all images share: ``packages``, ``exclude`` (files no device needs), ``tree``
-(files copied in) and ``hooks`` (what is done to the installed system).
+``recipe.toml`` has the settings of one image. ``common/``, next to the recipes, has
+what all images share: ``packages``, ``exclude`` (files to leave out), ``tree`` (files
+to copy in) and ``hooks`` (scripts that run on the installed system).
 """
 
 import tomllib
@@ -14,7 +14,7 @@ from edge.errors import ImageError
 from edge.image.content.parts import Architecture, Wishes
 
 FILE_MAX = 64 * 1024
-"""Bytes of a recipe's file; real ones have less than three thousand."""
+"""Size limit of a recipe's files in bytes. Real ones are under 3,000."""
 FIELDS = {
     "title": str,
     "suite": str,
@@ -24,17 +24,17 @@ FIELDS = {
     "options": str,
 }
 SSH = "openssh-server"
-"""Installed when the operator gave a key, and only then."""
+"""Installed only if the operator provides an SSH key."""
 ROOT_OPTIONS = "root=PARTLABEL=tutti-root-a rootfstype=squashfs ro quiet panic=10"
-"""Of every kernel: where its root is, and to start again after a panic, in seconds."""
+"""Names the root partition, and reboots 10 seconds after a kernel panic."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Recipe:
-    """What ``recipe.toml`` says. ``common`` is the folder shared by all recipes.
+    """The contents of ``recipe.toml``; ``common`` is the folder all recipes share.
 
-    ``packages`` are Debian's names, ``firmware`` those of its non-free-firmware part
-    (for ``--firmware``), ``loader`` the file name of systemd-boot for this machine.
+    ``packages`` are Debian package names, ``firmware`` those from non-free-firmware
+    (for ``--firmware``), and ``options`` extra kernel parameters.
     """
 
     name: str
@@ -48,60 +48,59 @@ class Recipe:
 
 
 def names(folder: Path) -> list[str]:
-    """Return the names of the recipes in a folder, sorted."""
     return sorted(each.parent.name for each in folder.glob("*/recipe.toml"))
 
 
 def read(folder: Path, name: str) -> Recipe:
-    """Return the recipe ``name`` of the recipes in ``folder``.
+    """Read the recipe ``name`` from ``folder``.
 
     Raises:
-        ImageError: there is none, or it says something we do not understand.
+        ImageError: it does not exist or is invalid.
     """
     path = folder / name / "recipe.toml"
     if name not in names(folder):
         known = ", ".join(names(folder)) or "none"
-        raise ImageError(f"cannot find the recipe {name!r} in {folder}: it has {known}")
+        raise ImageError(f"cannot find the recipe {name!r} in {folder}; found: {known}")
     try:
-        table = tomllib.loads(_text(path))
+        table = tomllib.loads(_read_text(path))
     except tomllib.TOMLDecodeError as error:
         raise ImageError(f"cannot read the recipe {path}: {error}") from error
-    return _recipe(path, table)
+    return _parse(path, table)
 
 
-def _recipe(path: Path, table: dict[str, Any]) -> Recipe:
-    if problem := _problem(table):
+def _parse(path: Path, table: dict[str, Any]) -> Recipe:
+    if problem := _validate(table):
         raise ImageError(f"cannot use the recipe {path}: {problem}")
     lists = {key: tuple(table[key]) for key in ("packages", "firmware")}
     common = path.parent.parent / "common"
     return Recipe(name=path.parent.name, common=common, **{**table, **lists})
 
 
-def _problem(table: dict[str, Any]) -> str:
+def _validate(table: dict[str, Any]) -> str:
     if unknown := sorted(table.keys() - FIELDS.keys()):
-        return f"unknown field {unknown[0]!r}; known are {', '.join(FIELDS)}"
+        return f"unknown field {unknown[0]!r}; expected one of {', '.join(FIELDS)}"
     for field, kind in FIELDS.items():
         if not isinstance(table.get(field), kind):
-            return f"{field} must be a {'list' if kind is list else 'text'}"
+            return f"{field} must be a {'list' if kind is list else 'string'}"
     if not all(isinstance(p, str) for p in [*table["packages"], *table["firmware"]]):
-        return "packages and firmware are lists of names"
+        return "packages and firmware must be lists of names"
     if table["architecture"] not in get_args(Architecture):
         return f"architecture must be one of {', '.join(get_args(Architecture))}"
     return ""
 
 
-def packages(recipe: Recipe, wishes: Wishes) -> tuple[str, ...]:
+def packages(recipe: Recipe, build_options: Wishes) -> tuple[str, ...]:
     """Return the names of the Debian packages to install, sorted."""
-    wanted = {*lines(recipe.common / "packages"), *recipe.packages}
-    if wishes.has_firmware:
-        wanted.update(recipe.firmware)
-    if wishes.ssh_key:
-        wanted.add(SSH)
-    return tuple(sorted(wanted))
+    selected = {*lines(recipe.common / "packages"), *recipe.packages}
+    if build_options.has_firmware:
+        selected.update(recipe.firmware)
+    if build_options.ssh_key:
+        selected.add(SSH)
+    return tuple(sorted(selected))
 
 
 def excludes(recipe: Recipe) -> tuple[str, ...]:
-    """Return options for dpkg: which files of the packages are left out, in order."""
+    """Return the dpkg options that leave files out, in order."""
     return tuple(
         f"path-include={line[1:]}" if line.startswith("!") else f"path-exclude={line}"
         for line in lines(recipe.common / "exclude")
@@ -109,17 +108,16 @@ def excludes(recipe: Recipe) -> tuple[str, ...]:
 
 
 def options(recipe: Recipe) -> str:
-    """Return the command line of the image's kernel."""
     return f"{ROOT_OPTIONS} {recipe.options}"
 
 
 def lines(path: Path) -> list[str]:
-    """Return the lines of a list file, without comments and empty ones."""
-    stripped = (line.strip() for line in _text(path).splitlines())
+    """Return the lines of a list file, without comments and blank lines."""
+    stripped = (line.strip() for line in _read_text(path).splitlines())
     return [line for line in stripped if line and not line.startswith("#")]
 
 
-def _text(path: Path) -> str:
+def _read_text(path: Path) -> str:
     try:
         with path.open("rb") as file:
             data = file.read(FILE_MAX + 1)

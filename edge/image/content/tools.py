@@ -1,4 +1,4 @@
-"""Run the programs that images are made with, and turn failures into `ImageError`."""
+"""Run the external tools that build images, and turn failures into `ImageError`."""
 
 import os
 import shlex
@@ -14,7 +14,7 @@ from typing import IO
 from edge.errors import ImageError
 
 PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
-# Which Debian package brings each program.
+# The Debian package that provides each program.
 PACKAGES = {
     "mmdebstrap": "mmdebstrap",
     "tar2sqfs": "squashfs-tools-ng",
@@ -33,7 +33,7 @@ PACKAGES = {
     "qemu-system-x86_64": "qemu-system-x86",
     "qemu-system-aarch64": "qemu-system-arm",
 }
-# The last lines of what a program said; the first ones are how it began.
+# Errors quote the end of a program's output, where the cause usually is.
 SAID_MAX = 2000
 LAST_LINES = 12
 SHOWN_MAX = 80
@@ -43,19 +43,19 @@ def find(name: str) -> str:
     """Return the full path of a program.
 
     Raises:
-        ImageError: it is not installed; says which package brings it.
+        ImageError: it is not installed; names the package that provides it.
     """
-    found = shutil.which(name, path=PATH)
-    if found is None:
+    path = shutil.which(name, path=PATH)
+    if path is None:
         package = PACKAGES.get(name, name)
         raise ImageError(
             f"cannot find the program {name}: install the Debian package {package}"
         )
-    return found
+    return path
 
 
 def environment(extra: Mapping[str, str] | None = None) -> dict[str, str]:
-    """Return what programs see: nothing of the person who builds, no local time."""
+    """Return an environment without the user's settings, locale or time zone."""
     return {
         "PATH": PATH,
         "HOME": os.environ.get("HOME", "/"),
@@ -72,18 +72,17 @@ def call(
     extra: Mapping[str, str] | None = None,
     within: float = 600.0,
 ) -> bytes:
-    """Return what the program prints.
+    """Run a program and return its standard output.
 
-    ``data`` is what it reads, or the file it reads; ``extra`` are variables.
+    ``data`` is its input, as bytes or a file. ``env`` adds environment variables.
 
     Raises:
-        ImageError: missing, failed, or not ready ``within`` seconds; ends with the
-            last lines of what it said.
+        ImageError: it is missing, failed or timed out; quotes its last output.
     """
     command = [find(str(argv[0])), *map(str, argv[1:])]
     try:
-        with _readable(data) as stdin:
-            done = subprocess.run(
+        with _open_input(data) as stdin:
+            result = subprocess.run(
                 command,
                 stdin=stdin,
                 capture_output=True,
@@ -92,19 +91,19 @@ def call(
                 check=True,
             )
     except subprocess.CalledProcessError as error:
-        said = (
-            _words(error.stderr.decode(errors="replace"))
+        reason = (
+            _join_lines(error.stderr.decode(errors="replace"))
             or f"exit code {error.returncode}"
         )
-        raise ImageError(f"cannot run {shown(argv)}: {said}") from error
+        raise ImageError(f"cannot run {shown(argv)}: {reason}") from error
     except (OSError, subprocess.TimeoutExpired) as error:
         raise ImageError(f"cannot run {shown(argv)}: {error}") from error
-    return done.stdout
+    return result.stdout
 
 
 @contextmanager
-def _readable(data: bytes | Path) -> Iterator[IO[bytes]]:
-    """Open what a program is to read; a file on disk, as a pipe may fill up."""
+def _open_input(data: bytes | Path) -> Iterator[IO[bytes]]:
+    """Open a program's input as a file, because a pipe could fill up."""
     if isinstance(data, Path):
         with data.open("rb") as file:
             yield file
@@ -118,10 +117,12 @@ def _readable(data: bytes | Path) -> Iterator[IO[bytes]]:
 def follow(
     *argv: str | Path, heard: Callable[[str], None], extra: Mapping[str, str]
 ) -> None:
-    """Run a long program; ``heard`` gets each line it says, as it says it.
+    """Run a slow program and pass each line of its output to ``on_line``.
+
+    The program is terminated if this call is interrupted.
 
     Raises:
-        ImageError: as `call` does, with the last lines. Whatever ends us ends it too.
+        ImageError: it is missing or failed; quotes its last output.
     """
     command = [find(str(argv[0])), *map(str, argv[1:])]
     last: deque[str] = deque(maxlen=LAST_LINES)
@@ -142,17 +143,17 @@ def follow(
             process.terminate()
             raise
     if process.returncode:
-        said = _words("".join(last)) or f"exit code {process.returncode}"
-        raise ImageError(f"cannot run {shown(argv)}: {said}")
+        reason = _join_lines("".join(last)) or f"exit code {process.returncode}"
+        raise ImageError(f"cannot run {shown(argv)}: {reason}")
 
 
 def shown(argv: tuple[str | Path, ...]) -> str:
-    """Return a command as a person would type it, shortened."""
+    """Format a command as a shell line, shortened for an error message."""
     text = shlex.join(map(str, argv))
     return text if len(text) <= SHOWN_MAX else f"{text[:SHOWN_MAX]}…"
 
 
-def _words(said: str) -> str:
-    """Return lines as one: an error of ours is one."""
-    lines = (" ".join(line.split()) for line in said.splitlines())
+def _join_lines(output: str) -> str:
+    """Join output into one line, as error messages have only one."""
+    lines = (" ".join(line.split()) for line in output.splitlines())
     return "; ".join(filter(None, lines))[-SAID_MAX:]

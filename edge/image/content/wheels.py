@@ -1,7 +1,7 @@
-"""The device's Python: its environment ``/opt/tutti``, made on the builder.
+"""Build a device's Python environment, ``/opt/tutti``, on the build machine.
 
-Compiled wheels for the target come from a lock with hashes, our own packages from a
-wheel of the repository, without what only operators and hubs use.
+Dependencies are wheels for the target, from a lock file with hashes. Tutti's packages
+come from a wheel of the repository, without the modules that devices do not use.
 """
 
 import os
@@ -21,12 +21,12 @@ PLATFORMS: dict[Architecture, str] = {
     "amd64": "x86_64-manylinux_2_36",
     "arm64": "aarch64-manylinux_2_36",
 }
-"""What uv calls our targets; glibc 2.36 is Debian 12's."""
+"""uv's names for the target platforms. Debian 12 has glibc 2.36."""
 PYTHON = "3.11"
 PACKAGES = f"lib/python{PYTHON}/site-packages"
 HOME = "opt/tutti"
 DATA = ".data/"
-"""What a wheel has for other places than Python's packages: documentation."""
+"""The part of a wheel that goes outside site-packages: here, the documentation."""
 SCRIPT = """\
 #!{home}/bin/python
 import sys
@@ -41,14 +41,14 @@ include-system-site-packages = false
 version = {PYTHON}
 """
 WHEEL_MAX = 32 * 1024 * 1024
-"""Bytes of our own wheel, unpacked; it has about three million."""
+"""Size limit in bytes of Tutti's unpacked wheel, which has about three million."""
 
 
 def install(source: Path, lock: Path, architecture: Architecture, root: Path) -> None:
-    """Make the environment below ``root``, with our own packages from ``source``.
+    """Create the environment below ``root``, with Tutti's packages from ``source``.
 
     Raises:
-        ImageError: a wheel is missing for the target, a hash differs, no network.
+        ImageError: a wheel is missing, a hash differs, or there is no network.
     """
     home = root / HOME
     target = home / PACKAGES
@@ -70,8 +70,8 @@ def write_script(script: Path, home: str, site: Path) -> None:
     Raises:
         ImageError: the wheel has no entry point of that name.
     """
-    for ours in metadata.distributions(name="tutti-edge", path=[str(site)]):
-        for entry in ours.entry_points.select(
+    for distribution in metadata.distributions(name="tutti-edge", path=[str(site)]):
+        for entry in distribution.entry_points.select(
             group="console_scripts", name=script.name
         ):
             text = SCRIPT.format(home=home, module=entry.module, function=entry.attr)
@@ -83,40 +83,40 @@ def write_script(script: Path, home: str, site: Path) -> None:
 
 
 def fetch(lock: Path, architecture: Architecture, python: str, target: Path) -> None:
-    """Install what a lock names into ``target``, for another machine and Python.
+    """Install a lock file's wheels into ``target``, for another platform.
 
     Raises:
-        ImageError: a wheel is missing for them, a hash differs, no network.
+        ImageError: a wheel is missing, a hash differs, or there is no network.
     """
     _uv(
         "pip", "install", "--target", str(target), "--python-version", python,
         "--python-platform", PLATFORMS[architecture], "--require-hashes", "--no-deps",
         "--only-binary", ":all:", "--link-mode", "copy", "--requirements", str(lock),
     )  # fmt: skip
-    _tidy(target)
+    _remove_install_records(target)
 
 
 def add_ours(source: Path, target: Path) -> None:
-    """Put our own packages into ``target``.
+    """Copy Tutti's packages into ``target``.
 
-    ``source`` is a clone, or the folder that edgectl is installed in.
+    ``source`` is a git clone, or the site-packages directory of edgectl.
     """
     if (source / "pyproject.toml").is_file():
         with tempfile.TemporaryDirectory() as folder:
             unpack(build(source, Path(folder)), target)
         return
     patterns = (*OURS, "tutti_edge-*.dist-info")
-    found = (path for name in patterns for path in source.glob(name))
-    for file in (each for path in found for each in path.rglob("*") if each.is_file()):
+    roots = (path for name in patterns for path in source.glob(name))
+    for file in (each for path in roots for each in path.rglob("*") if each.is_file()):
         name = str(file.relative_to(source))
         if file.parent.name != "__pycache__":
             (target / name).parent.mkdir(parents=True, exist_ok=True)
             shutil.copy(file, target / name)
-    _tidy(target)
+    _remove_install_records(target)
 
 
 def build(source: Path, folder: Path) -> Path:
-    """Return the wheel of the repository, built into ``folder``."""
+    """Build the repository's wheel into ``folder`` and return its path."""
     _uv(
         "build",
         "--wheel",
@@ -129,18 +129,20 @@ def build(source: Path, folder: Path) -> Path:
 
 
 def _uv(*argv: str) -> None:
-    # uv needs what the builder configured: an index, a proxy, a cache.
+    # uv needs the build machine's settings: index, proxy and cache.
     python = ("--python", sys.executable) if argv[0] == "build" else ()
-    beside = Path(sys.executable).parent / "uv"
-    uv = beside if beside.exists() else shutil.which("uv")
+    local_uv = Path(sys.executable).parent / "uv"
+    uv = local_uv if local_uv.exists() else shutil.which("uv")
     if uv is None:
-        problem = "cannot find the program uv, which fetches what devices run"
-        raise ImageError(f"{problem}: `pip install uv`, in the environment of edgectl")
+        problem = (
+            "cannot find the program uv, which downloads the devices' dependencies"
+        )
+        raise ImageError(f"{problem}: run `pip install uv` in edgectl's environment")
     tools.call(uv, "--quiet", *argv, *python, extra=dict(os.environ))
 
 
-def _tidy(target: Path) -> None:
-    """Remove what tells where and when a wheel was installed, and its commands."""
+def _remove_install_records(target: Path) -> None:
+    """Remove scripts, and files that record where and when a wheel was installed."""
     for name in ("direct_url.json", "REQUESTED", "uv_cache.json", "RECORD"):
         for path in target.glob(f"*.dist-info/{name}"):
             path.unlink()
@@ -151,14 +153,14 @@ def _tidy(target: Path) -> None:
 
 
 def unpack(wheel: Path, target: Path) -> None:
-    """Put what a machine uses of our wheel into ``target``.
+    """Unpack Tutti's wheel into ``target``, without the documentation.
 
     Raises:
-        ImageError: it is larger than it can be.
+        ImageError: the unpacked wheel would exceed `WHEEL_MAX`.
     """
     with zipfile.ZipFile(wheel) as archive:
-        wanted = [each for each in archive.infolist() if DATA not in each.filename]
-        if sum(each.file_size for each in wanted) > WHEEL_MAX:
+        members = [each for each in archive.infolist() if DATA not in each.filename]
+        if sum(each.file_size for each in members) > WHEEL_MAX:
             raise ImageError(f"cannot use {wheel}: larger than {WHEEL_MAX} bytes")
-        for each in wanted:
+        for each in members:
             archive.extract(each, target)

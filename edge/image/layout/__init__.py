@@ -1,1 +1,1 @@
-"""Open this to change how an image is laid out on a disk."""
+"""The disk layout of an image: partitions, FAT volumes, boot loader, compression."""

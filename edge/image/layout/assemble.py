@@ -1,4 +1,4 @@
-"""From parts and a card to a disk: one sparse file, the same each time."""
+"""Assemble image parts and a card into one sparse, reproducible disk image."""
 
 import hashlib
 from collections.abc import Callable
@@ -12,10 +12,9 @@ from edge.image.layout.card import Card
 from edge.image.layout.gpt import Table
 
 Report = Callable[[str, float], None]
-"""Told what is being done, and which part of it is done: 0 to 1."""
+"""Called with the current activity and the progress from 0 to 1."""
 CHUNK = 1024 * 1024
 SQUASHFS = b"hsqs"
-"""How a squashfs begins."""
 
 
 def assemble(parts: Parts, card: Card, image: Path, report: Report) -> Table:
@@ -40,7 +39,7 @@ def assemble(parts: Parts, card: Card, image: Path, report: Report) -> Table:
 
 
 def write_card(card: Card, image: Path, table: Table, epoch: int) -> None:
-    """Make the partition TUTTI anew, with these files and no others."""
+    """Reformat the TUTTI partition and write the card's files to it."""
     partition = table[gpt.CARD]
     volume = fat.at(image, partition, epoch)
     fat.make(volume, 16, gpt.volume_id(partition.guid))
@@ -65,7 +64,7 @@ def _write_esp(parts: Parts, image: Path, table: Table) -> None:
 def _digest(root: Path) -> str:
     with root.open("rb") as file:
         if file.read(len(SQUASHFS)) != SQUASHFS:
-            raise ImageError(f"cannot make an image of {root}: it is no squashfs")
+            raise ImageError(f"cannot make an image of {root}: it is not a squashfs")
         file.seek(0)
         return hashlib.file_digest(file, "sha256").hexdigest()
 

@@ -1,7 +1,7 @@
-"""What lies on the partition TUTTI: a join file, settings of the network, a read-me.
+"""The card: the TUTTI partition with the join file, network settings and a README.
 
-The join file is a key. It is checked here, before it gets on a thousand cards, with the
-same code that the device reads it by.
+The join file is a secret. It is validated here with the device's own parser, before it
+is copied to a thousand cards.
 """
 
 from dataclasses import dataclass, replace
@@ -14,8 +14,8 @@ from edge.networkfile import NetworkFile
 
 JOIN, NETWORK, README = "join.toml", "network.toml", "README.txt"
 NO_NETWORK = """\
-# Settings of the network; with nothing here, DHCP is asked. A device reads this at
-# every start. Take away the marks of the lines you need:
+# Network settings. If this file is empty, the device uses DHCP. It is read at every
+# boot. Uncomment the lines you need:
 #
 # hostname = "till-7"
 # ntp = ["192.168.1.1"]
@@ -27,71 +27,71 @@ NO_NETWORK = """\
 #
 # [[wifi]]
 # ssid = "shop"
-# password = "the password of the Wi-Fi"
+# password = "your Wi-Fi password"
 """
 TEXT = """\
-This device belongs to a fleet that Tutti runs.
+This device belongs to a fleet that is managed by Tutti.
 
-join.toml     lets the device join the fleet. Whoever holds it can add devices, so treat
-              this card like a key. The device removes the file once it has joined.
+join.toml     Lets the device join the fleet. Anyone who has this file can add devices,
+              so keep the card safe. The device deletes the file once it has joined.
               To join another fleet, put another join.toml here.
-network.toml  settings of the network, read at every start of the device.
+network.toml  Network settings, read at every boot.
 
-Nothing else on this disk is meant to be changed. What the device is doing, and its
-fingerprint, is on its screen and its serial console.
+Do not change anything else on this disk. The device shows its status and its
+fingerprint on its screen and its serial console.
 """
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Card:
-    """Checked contents of the partition; "" for a file that is not there."""
+    """The validated files of the TUTTI partition; "" stands for a missing file."""
 
     join: str = ""
     network: str = NO_NETWORK
 
     @property
     def files(self) -> dict[str, bytes]:
-        """The files by name."""
-        found = {JOIN: self.join, NETWORK: self.network, README: TEXT}
-        return {name: text.encode() for name, text in found.items() if text}
+        """The file contents by name."""
+        texts = {JOIN: self.join, NETWORK: self.network, README: TEXT}
+        return {name: text.encode() for name, text in texts.items() if text}
 
     @property
     def terms(self) -> Voucher | None:
-        """What the join file's voucher allows, None without one."""
+        """The join file's enrolment voucher, or None without a join file."""
         return joinfile.voucher(joinfile.parse(self.join)) if self.join else None
 
 
 def join_text(text: str, hubs: tuple[str, ...], now: float) -> str:
-    """Return the text of a join file, with other hubs where some are given.
+    """Validate a join file and return its text, with ``hubs`` replaced if given.
 
     Raises:
-        ConfigError: a device could not join by it.
+        ConfigError: the file is invalid or has expired.
     """
     join = joinfile.parse(text)
     closes_at = joinfile.voucher(join).closes_at
     if closes_at <= now:
         until = datetime.fromtimestamp(closes_at, UTC).strftime("%Y-%m-%d %H:%M")
-        problem = f"cannot use the join file: its voucher closed at {until} UTC"
+        problem = f"cannot use the join file: its voucher expired at {until} UTC"
         raise ConfigError(f"{problem}; {joinfile.NEW_ONE}")
     return joinfile.render(replace(join, hubs=hubs)) if hubs else text
 
 
 def network_text(text: str, wifi: str = "") -> str:
-    """Return the text of ``network.toml``, with the tables of a Wi-Fi file added.
+    """Validate ``network.toml`` and return its text, with ``wifi`` appended.
 
     Raises:
-        ConfigError: a device could not read it.
+        ConfigError: either file is invalid.
     """
     network = networkfile.parse(text)
     if not wifi:
         return text
     extra = networkfile.parse(wifi)
     if not extra.wifi or extra != NetworkFile(wifi=extra.wifi):
-        problem = "it is not made of [[wifi]] tables alone"
+        problem = "it must contain only [[wifi]] tables"
         raise ConfigError(f"cannot use the Wi-Fi file: {problem}")
     if network.wifi:
-        problem = "the network file names some already; put all of them there"
+        problem = "the network file already has some; put all of them there"
         raise ConfigError(f"cannot add the Wi-Fi networks: {problem}")
-    both = f"{text.rstrip()}\n\n{wifi.strip()}\n"
-    networkfile.parse(both)
-    return both
+    merged = f"{text.rstrip()}\n\n{wifi.strip()}\n"
+    networkfile.parse(merged)
+    return merged

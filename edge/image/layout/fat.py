@@ -1,6 +1,7 @@
-"""FAT file systems inside of an image, without mounting anything: mkfs.vfat and mtools.
+"""Create and edit FAT file systems in an image with mkfs.vfat and mtools.
 
-A `Volume` is a stretch of a file. Times in it are those of SOURCE_DATE_EPOCH.
+Nothing is mounted. A `FatVolume` is a byte range of the image file, and its timestamps
+are SOURCE_DATE_EPOCH.
 """
 
 from collections.abc import Mapping
@@ -12,12 +13,12 @@ from edge.image.content import tools
 from edge.image.layout.gpt import SECTOR, Partition
 
 BLOCK = 1024
-"""What mkfs.vfat counts in."""
+"""The unit of the size argument of mkfs.vfat."""
 CLUSTER = 4
-"""Sectors. Left to itself, mkfs.vfat goes by the size of the whole image, and makes a
-FAT32 of too few clusters; with four, 64 MiB are a FAT16 and 160 MiB a FAT32."""
+"""By default mkfs.vfat derives this from the size of the whole image, which gives a
+FAT32 too few clusters. With four, 64 MiB make a FAT16 and 160 MiB a FAT32."""
 FILE_MAX = 1024 * 1024
-"""Bytes; what we read from a volume are settings."""
+"""Size limit in bytes for reading. Only settings files are read."""
 FULL = ("disk full", "no free cluster")
 
 
@@ -33,12 +34,12 @@ class Volume:
 
     @property
     def drive(self) -> str:
-        """What mtools call it."""
+        """The volume in the notation of mtools' ``-i`` option."""
         return f"{self.image}@@{self.start}"
 
     @property
     def variables(self) -> dict[str, str]:
-        """The environment of mtools; geometry matters to floppies only."""
+        """Environment variables for mtools. Only floppies need its geometry check."""
         return {"SOURCE_DATE_EPOCH": str(self.epoch), "MTOOLS_SKIP_CHECK": "1"}
 
 
@@ -53,8 +54,8 @@ def at(image: Path, partition: Partition, epoch: int) -> Volume:
     )
 
 
-def make(volume: Volume, bits: int, identity: str) -> None:
-    """Write an empty file system; ``bits`` is 16 or 32, ``identity`` its volume id."""
+def make(volume: Volume, bits: int, volume_id: str) -> None:
+    """Create an empty file system; ``bits`` is 16 or 32."""
     tools.call(
         "mkfs.vfat",
         f"--offset={volume.start // SECTOR}",
@@ -63,52 +64,52 @@ def make(volume: Volume, bits: int, identity: str) -> None:
         "-s",
         str(CLUSTER),
         "-i",
-        identity,
+        volume_id,
         volume.image,
         str(volume.size // BLOCK),
         extra=volume.variables,
     )
-    # Not by mkfs.vfat, which dates the label's entry by the clock.
-    _call(volume, "mlabel", f"::{volume.label}")
+    # mkfs.vfat would give the label entry the current time.
+    _mtools(volume, "mlabel", f"::{volume.label}")
 
 
 def put(volume: Volume, files: Mapping[str, bytes | Path]) -> None:
-    """Write files by their paths in the volume, in that order; replace older ones.
+    """Write files in order, by their paths in the volume, replacing existing ones.
 
     Raises:
-        ImageError: the volume is full, or no file system is there.
+        ImageError: the volume is full or has no file system.
     """
     for folder in _folders(files):
-        if f"{folder.name}/" not in names(volume, _text(folder.parent)):
-            _call(volume, "mmd", f"::/{folder}")
+        if f"{folder.name}/" not in names(volume, _folder_name(folder.parent)):
+            _mtools(volume, "mmd", f"::/{folder}")
     for name, content in files.items():
-        _call(volume, "mcopy", "-D", "o", "-", f"::/{name}", data=content)
+        _mtools(volume, "mcopy", "-D", "o", "-", f"::/{name}", data=content)
 
 
 def remove(volume: Volume, name: str) -> None:
-    """Remove a file; none there is fine."""
-    _call(volume, "mdel", f"::/{name}", is_fine="not found")
+    """Remove a file if it exists."""
+    _mtools(volume, "mdel", f"::/{name}", ignore_error="not found")
 
 
 def read(volume: Volume, name: str) -> bytes | None:
-    """Return the content of a file, None where there is none.
+    """Return the content of a file, or None if it does not exist.
 
     Raises:
-        ImageError: no file system is there, or the file is much too large.
+        ImageError: the volume has no file system, or the file is too large.
     """
     path = PurePosixPath(name)
-    there = {each.lower() for each in names(volume, _text(path.parent))}
-    if path.name.lower() not in there:
+    existing = {each.lower() for each in names(volume, _folder_name(path.parent))}
+    if path.name.lower() not in existing:
         return None
-    found = _call(volume, "mtype", f"::/{name}")
-    if len(found) > FILE_MAX:
+    content = _mtools(volume, "mtype", f"::/{name}")
+    if len(content) > FILE_MAX:
         raise ImageError(f"cannot read {name} of {volume.label}: it is too large")
-    return found
+    return content
 
 
 def names(volume: Volume, folder: str = "") -> list[str]:
-    """Return the names in a folder; those of folders end in a slash."""
-    printed = _call(volume, "mdir", "-b", f"::/{folder}", is_fine="not found")
+    """Return the names in a folder. Folder names end in a slash."""
+    printed = _mtools(volume, "mdir", "-b", f"::/{folder}", ignore_error="not found")
     prefix = f"::/{folder}/" if folder else "::/"
     return [line.removeprefix(prefix) for line in printed.decode().splitlines()]
 
@@ -118,25 +119,25 @@ def _folders(files: Mapping[str, bytes | Path]) -> list[PurePosixPath]:
     return sorted(parents - {PurePosixPath()})
 
 
-def _text(folder: PurePosixPath) -> str:
+def _folder_name(folder: PurePosixPath) -> str:
     return "" if folder == PurePosixPath() else str(folder)
 
 
-def _call(
+def _mtools(
     volume: Volume,
     name: str,
     *arguments: str,
     data: bytes | Path = b"",
-    is_fine: str = "",
+    ignore_error: str = "",
 ) -> bytes:
     command = (name, "-i", volume.drive, *arguments)
     try:
         return tools.call(*command, data=data, extra=volume.variables)
     except ImageError as error:
-        said = str(error).lower()
-        if is_fine and is_fine in said:
+        message = str(error).lower()
+        if ignore_error and ignore_error in message:
             return b""
-        if any(sign in said for sign in FULL):
+        if any(sign in message for sign in FULL):
             problem = f"cannot write to partition {volume.label}: it is full"
             raise ImageError(problem) from error
         raise

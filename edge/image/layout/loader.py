@@ -1,7 +1,8 @@
-"""What systemd-boot reads: where it lies, its settings, and an entry for each slot.
+"""The systemd-boot files of an image: their paths, its settings and the boot entry.
 
-An entry's file name carries the tries it has left: ``tutti-a+3.conf``. The boot loader
-counts them down, and the device takes the number away once it works (docs/firmware.md).
+An entry's file name holds its remaining boot attempts, as in ``tutti-a+3.conf``. The
+boot loader counts them down, and the device removes the counter after a successful boot
+(docs/firmware.md).
 """
 
 from collections.abc import Mapping
@@ -10,17 +11,17 @@ NAMES: Mapping[str, str] = {
     "amd64": "EFI/BOOT/BOOTX64.EFI",
     "arm64": "EFI/BOOT/BOOTAA64.EFI",
 }
-"""Where firmware looks on a disk it has never seen."""
+"""The fallback paths at which UEFI firmware looks for a boot loader."""
 SETTINGS_NAME = "loader/loader.conf"
 ENTRY_NAME = "loader/entries/tutti-a+3.conf"
 KERNEL_NAME = "a/vmlinuz"
 INITRD_NAME = "a/initrd.img"
 SETTINGS = "timeout 0\neditor no\ndefault tutti-*\n"
-"""Nobody at the keyboard may change the kernel's command line."""
+"""The editor is off, so nobody can change the kernel command line at the keyboard."""
 
 
 def entry(title: str, options: str) -> str:
-    """Return the entry of slot A."""
+    """Render the boot entry for slot A."""
     lines = (
         f"title {title}",
         "version 1",

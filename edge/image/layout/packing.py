@@ -1,6 +1,6 @@
-"""Pack and unpack images with zstd, saying how far it is; files appear whole or not.
+"""Compress and decompress images with zstd, with progress, and write them atomically.
 
-A raw image is sparse, and unpacking keeps it so.
+A raw image is sparse, and stays sparse when it is decompressed.
 """
 
 import os
@@ -17,18 +17,17 @@ from edge.image.layout.assemble import Report
 
 SUFFIX = ".zst"
 LEVEL = "-9"
-"""The highest that packs a gigabyte in seconds; 19 saves another 4 % in minutes."""
+"""The highest level that takes seconds per gigabyte. 19 saves 4 % but takes minutes."""
 LOOK_EVERY = 0.1
-"""Seconds between two looks at how far zstd has read."""
+"""Seconds between checks of how far zstd has read."""
 MAGIC = b"\x28\xb5\x2f\xfd"
-"""How a file begins that zstd has packed."""
 RANDOM_BYTES = 6
 READABLE = 0o644
 PRIVATE = 0o600
 
 
 def is_packed(path: Path) -> bool:
-    """Return whether zstd has packed a file, whatever it is called.
+    """Return whether a file is zstd-compressed, by its content and not its name.
 
     Raises:
         ImageError: it cannot be read.
@@ -40,49 +39,49 @@ def is_packed(path: Path) -> bool:
         raise ImageError(f"cannot read {path}: {error.strerror}") from error
 
 
-def pack(image: Path, packed: Path, report: Report) -> None:
-    """Write the new file ``packed``; the same bytes from the same image."""
+def pack(image: Path, compressed: Path, report: Report) -> None:
+    """Compress ``image`` into a new file. The output is reproducible."""
     size = image.stat().st_size
-    # One worker at least: what comes out does not depend on how many there are.
+    # With at least one worker thread, the output does not depend on their number.
     options = (LEVEL, "-T0", "-q", f"--stream-size={size}")
-    _run(("zstd", *options, "-o", str(packed)), image, "packing", report)
+    _run(("zstd", *options, "-o", str(compressed)), image, "compressing", report)
 
 
-def unpack(packed: Path, image: Path, report: Report) -> None:
-    """Write the new file ``image``.
+def unpack(compressed: Path, image: Path, report: Report) -> None:
+    """Decompress into the new file ``image``.
 
     Raises:
-        ImageError: the packed file is damaged or cut short, or the disk is full.
+        ImageError: the file is damaged or truncated, or the disk is full.
     """
-    _run(("zstd", "-d", "-q", "-o", str(image)), packed, "unpacking", report)
+    _run(("zstd", "-d", "-q", "-o", str(image)), compressed, "decompressing", report)
 
 
 @contextmanager
 def replacing(target: Path, mode: int = PRIVATE) -> Iterator[Path]:
-    """Give a new name in the folder of ``target``; in the end it becomes ``target``.
+    """Yield a temporary path that replaces ``target`` when the block succeeds.
 
-    What was written is on disk before it takes the place of an older file. After a
-    failure, or Ctrl-C, nothing is left of it. Private at first: a join file is a key.
+    The file is synced before the rename, and removed after a failure or Ctrl-C. It is
+    private by default, because an image may hold a join file.
 
     Raises:
-        ImageError: the folder is not there or cannot be written.
+        ImageError: the folder does not exist or is not writable.
     """
-    mark = secrets.token_hex(RANDOM_BYTES)
-    part = target.with_name(f".{target.name}.{mark}{files.TEMPORARY}")
+    token = secrets.token_hex(RANDOM_BYTES)
+    temporary = target.with_name(f".{target.name}.{token}{files.TEMPORARY}")
     try:
-        yield part
-        part.chmod(mode)
-        _sync(part)
-        part.replace(target)
+        yield temporary
+        temporary.chmod(mode)
+        _sync(temporary)
+        temporary.replace(target)
         files.sync_folder(target.parent)
     except OSError as error:
         raise ImageError(f"cannot write {target}: {error.strerror}") from error
     finally:
-        part.unlink(missing_ok=True)
+        temporary.unlink(missing_ok=True)
 
 
-def _run(argv: tuple[str, ...], source: Path, what: str, report: Report) -> None:
-    """Run a filter; we share its place in ``source`` and so know how far it is."""
+def _run(argv: tuple[str, ...], source: Path, activity: str, report: Report) -> None:
+    """Run a filter on ``source``. The shared file offset shows its progress."""
     command = [tools.find(argv[0]), *argv[1:]]
     with source.open("rb") as file:
         size = os.fstat(file.fileno()).st_size or 1
@@ -95,16 +94,16 @@ def _run(argv: tuple[str, ...], source: Path, what: str, report: Report) -> None
         ) as process:
             try:
                 while _is_running(process):
-                    place = os.lseek(file.fileno(), 0, os.SEEK_CUR)
-                    report(what, min(place / size, 1.0))
+                    offset = os.lseek(file.fileno(), 0, os.SEEK_CUR)
+                    report(activity, min(offset / size, 1.0))
             except BaseException:
                 process.kill()
                 raise
-            said = process.stderr.read() if process.stderr else b""
+            stderr = process.stderr.read() if process.stderr else b""
     if process.returncode:
-        reason = said.decode(errors="replace").strip() or f"code {process.returncode}"
-        raise ImageError(f"cannot go on {what} {source}: {reason}")
-    report(what, 1.0)
+        reason = stderr.decode(errors="replace").strip() or f"code {process.returncode}"
+        raise ImageError(f"cannot finish {activity} {source}: {reason}")
+    report(activity, 1.0)
 
 
 def _is_running(process: subprocess.Popen[bytes]) -> bool:

@@ -1,1 +1,1 @@
-"""Open this to change the images of virtual machines: QEMU's own, and disks."""
+"""OCI images for virtual machine workloads: the QEMU image and guest disks."""

@@ -1,7 +1,7 @@
-"""Images of one layer, written here and pushed: no container engine is needed.
+"""Write OCI images and push them to a registry, without a container engine.
 
-Times and owners are left out, so the same files give the same digest.
-Source: OCI image specification 1.0.
+Timestamps and owners are left out, so the same files give the same digest. Source: OCI
+image specification 1.0.
 """
 
 import gzip
@@ -21,18 +21,18 @@ from edge.registry.client import INDEX_TYPES, MANIFEST_TYPES, Client, RawManifes
 
 CONFIG = "application/vnd.oci.image.config.v1+json"
 LAYER = "application/vnd.oci.image.layer.v1.tar+gzip"
-CHUNK = 64 * 1024  # bytes; a slow line sends them before it counts as broken
-LEVEL = 4  # gzip's; above it, minutes buy little on a disk of gigabytes
+CHUNK = 64 * 1024  # small enough that a slow link does not time out
+LEVEL = 4  # higher levels take minutes on a large disk and gain little
 MODE = 0o755
 
 
 class Layer(Struct, frozen=True, kw_only=True):
-    """A compressed archive in a file."""
+    """An image layer: a gzip-compressed tar archive in a file."""
 
     path: Path
     digest: str
     content: str
-    """The digest before it was compressed."""
+    """The digest of the uncompressed archive."""
 
     @property
     def size(self) -> int:
@@ -40,14 +40,14 @@ class Layer(Struct, frozen=True, kw_only=True):
         return self.path.stat().st_size
 
     def __iter__(self) -> Iterator[bytes]:
-        """Yield its bytes, each time from the start."""
+        """Yield the file's bytes in chunks, from the start on each iteration."""
         with self.path.open("rb") as file:
             while part := file.read(CHUNK):
                 yield part
 
 
 def pack(files: Mapping[str, Path], path: Path) -> Layer:
-    """Write a layer to ``path``; ``files`` says for each name in it what is there."""
+    """Write a layer to ``path``; ``files`` maps archive names to source files."""
     try:
         with (
             open_layer(path) as packed,
@@ -64,7 +64,7 @@ def pack(files: Mapping[str, Path], path: Path) -> Layer:
                     archive.addfile(entry, read)
         return read_layer(path)
     except OSError as error:
-        raise ImageError(f"cannot make an image in {path.parent}: {error}") from error
+        raise ImageError(f"cannot create an image in {path.parent}: {error}") from error
 
 
 @contextmanager
@@ -83,18 +83,22 @@ def read_layer(path: Path) -> Layer:
 
 
 def push(
-    registry: Client, name: Reference, layers: Mapping[str, Layer], program: str = ""
+    registry: Client, name: Reference, layers: Mapping[str, Layer], entrypoint: str = ""
 ) -> str:
-    """Push an image with one layer for each architecture; return its digest."""
+    """Push a multi-architecture image, one layer each; return its digest."""
     repository = access.repository(name.registry, name.repository)
     entries = []
     for architecture, layer in sorted(layers.items()):
         platform = {"architecture": architecture, "os": "linux"}
-        start = {"Entrypoint": [program]} if program else {}
-        made = push_blobs(registry, repository, [layer], {**platform, "config": start})
-        registry.put_manifest(repository, sha256_digest(made.body), made)
-        entries.append(_entry(made.media_type, made.body) | {"platform": platform})
-    index = _document(INDEX_TYPES[0], manifests=entries)
+        start = {"Entrypoint": [entrypoint]} if entrypoint else {}
+        manifest = push_blobs(
+            registry, repository, [layer], {**platform, "config": start}
+        )
+        registry.put_manifest(repository, sha256_digest(manifest.body), manifest)
+        entries.append(
+            _descriptor(manifest.media_type, manifest.body) | {"platform": platform}
+        )
+    index = _manifest(INDEX_TYPES[0], manifests=entries)
     registry.put_manifest(repository, name.tag, index)
     return sha256_digest(index.body)
 
@@ -112,15 +116,17 @@ def push_blobs(
         registry.put_blob(repository, layer.digest, layer, layer.size)
     registry.put_blob(repository, sha256_digest(body), body, len(body))
     entries = [{"mediaType": LAYER, "size": e.size, "digest": e.digest} for e in layers]
-    return _document(MANIFEST_TYPES[0], config=_entry(CONFIG, body), layers=entries)
+    return _manifest(
+        MANIFEST_TYPES[0], config=_descriptor(CONFIG, body), layers=entries
+    )
 
 
-def _document(kind: str, **said: object) -> RawManifest:
-    body = msgspec.json.encode({"schemaVersion": 2, "mediaType": kind, **said})
+def _manifest(kind: str, **fields: object) -> RawManifest:
+    body = msgspec.json.encode({"schemaVersion": 2, "mediaType": kind, **fields})
     return RawManifest(body=body, media_type=kind)
 
 
-def _entry(kind: str, body: bytes) -> dict[str, object]:
+def _descriptor(kind: str, body: bytes) -> dict[str, object]:
     return {"mediaType": kind, "size": len(body), "digest": sha256_digest(body)}
 
 

@@ -1,7 +1,7 @@
-"""What is in QEMU's image: a few programs of Debian, their libraries, our scripts.
+"""Collect the files of the QEMU container image: Debian programs, libraries, scripts.
 
-Packages are unpacked and never run, so any machine builds it for any other. Only what
-the programs load is taken: a quarter of what the packages bring.
+Packages are unpacked but never run, so any machine can build the image for any other.
+Only the libraries that the programs load are included: a quarter of the packages' size.
 """
 
 import struct
@@ -20,13 +20,13 @@ FILES = ("bin/busybox", "usr/bin/qemu-img", "usr/bin/socat")
 FETCH_WITHIN = 3600.0  # seconds, for 60 MB
 # From elf(5), for 64-bit little-endian files.
 MAGIC = b"\x7fELF\x02\x01"
-HEADER = struct.Struct("<40xQ12xH")  # where the sections are, and how many
-SECTION = struct.Struct("<4xI16xQQI20x")  # kind, place, size, section with its texts
+HEADER = struct.Struct("<40xQ12xH")  # offset and number of sections
+SECTION = struct.Struct("<4xI16xQQI20x")  # type, offset, size, string table
 DYNAMIC, NEEDED = 6, 1
 
 
 class Processor(Struct, frozen=True, kw_only=True):
-    """What differs from one architecture to the other."""
+    """The QEMU packages, dynamic loader and firmware files of one architecture."""
 
     name: str
     packages: tuple[str, ...]
@@ -57,7 +57,7 @@ PROCESSORS = {
 
 
 def unpack(architecture: str, root: Path) -> None:
-    """Fetch Debian's packages, and unpack them into a new folder."""
+    """Download the Debian packages and unpack them into the new folder ``root``."""
     packages = (*PACKAGES, *PROCESSORS[architecture].packages)
     tools.call(
         *("mmdebstrap", "--variant=extract", "--mode=chrootless", "--skip=check/qemu"),
@@ -69,44 +69,44 @@ def unpack(architecture: str, root: Path) -> None:
 
 
 def files(architecture: str, root: Path) -> dict[str, Path]:
-    """Return each file of the image by its name there, of packages in ``root``."""
-    of = PROCESSORS[architecture]
-    folder = f"lib/{of.name}-linux-gnu"
-    found = {of.loader: _find(root, f"{folder}/{Path(of.loader).name}")}
-    waiting = [*FILES, *of.files, f"usr/bin/qemu-system-{of.name}"]
-    while waiting:
-        name = waiting.pop()
-        if name not in found:
-            found[name] = _find(root, name)
-            loaded = _needed_libraries(found[name].read_bytes())
-            waiting += [f"{folder}/{each}" for each in loaded]
-    return found | {f"tutti/{each.name}": each for each in SCRIPTS.iterdir()}
+    """Map each path in the image to its source file, mostly below ``root``."""
+    target = PROCESSORS[architecture]
+    folder = f"lib/{target.name}-linux-gnu"
+    paths = {target.loader: _find(root, f"{folder}/{Path(target.loader).name}")}
+    pending = [*FILES, *target.files, f"usr/bin/qemu-system-{target.name}"]
+    while pending:
+        name = pending.pop()
+        if name not in paths:
+            paths[name] = _find(root, name)
+            libraries = _needed_libraries(paths[name].read_bytes())
+            pending += [f"{folder}/{each}" for each in libraries]
+    return paths | {f"tutti/{each.name}": each for each in SCRIPTS.iterdir()}
 
 
 def licences(root: Path) -> dict[str, Path]:
-    """Return the terms of the packages in ``root``, as `files` does."""
-    found = (each for each in root.glob("usr/share/doc/*/copyright") if each.is_file())
-    return {str(each.relative_to(root)): each for each in found}
+    """Return the copyright files of the packages in ``root``, by image path."""
+    paths = (each for each in root.glob("usr/share/doc/*/copyright") if each.is_file())
+    return {str(each.relative_to(root)): each for each in paths}
 
 
 def _needed_libraries(content: bytes) -> tuple[str, ...]:
-    """Return names such as ``libc.so.6``; none for what is no program."""
+    """Return the shared libraries that an ELF file needs, such as ``libc.so.6``."""
     if not content.startswith(MAGIC):
         return ()
     start, count = HEADER.unpack_from(content)
     sections = [*SECTION.iter_unpack(content[start : start + count * SECTION.size])]
-    places = (
-        sections[texts][1] + value
-        for kind, at, size, texts in sections
+    offsets = (
+        sections[strings][1] + value
+        for kind, at, size, strings in sections
         if kind == DYNAMIC
         for tag, value in struct.iter_unpack("<qQ", content[at : at + size])
         if tag == NEEDED
     )
-    return tuple(content[at : content.index(0, at)].decode() for at in places)
+    return tuple(content[at : content.index(0, at)].decode() for at in offsets)
 
 
 def _find(root: Path, name: str) -> Path:
     for path in (root / name, root / "usr" / name):
         if path.is_file() and path.resolve().is_relative_to(root.resolve()):
             return path
-    raise ImageError(f"cannot make QEMU's image: Debian's packages have no /{name}")
+    raise ImageError(f"cannot build the QEMU image: Debian's packages have no /{name}")

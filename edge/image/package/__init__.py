@@ -1,5 +1,6 @@
-"""Open this to change the Debian packages of hub, node and edgectl: `./dev package`.
+"""Build the Debian packages of hub, node and edgectl (`./dev package`).
 
-Each has an environment of its own below /usr/lib, with wheels from a lock for the
-Python of every Debian it is for, and asks apt for nothing but Debian's own packages.
+Each package has its own Python environment below /usr/lib, with locked wheels for the
+Python version of every supported Debian release. It depends only on Debian's own
+packages.
 """

@@ -1,8 +1,8 @@
-"""`./dev package`: the wheel, the source archive, and Debian packages for two machines.
+"""`./dev package`: build the wheel, the sdist and Debian packages for amd64 and arm64.
 
-Everything lands in ``dist/``, with the digests in SHA256SUMS. The same commit makes the
-same bytes. The hub's package brings those of devices, to hand them out, and edgectl's
-brings their digests: the hub cannot hand out others.
+The output goes to ``dist/``, with digests in SHA256SUMS, and is reproducible for a
+commit. The hub's package includes the device packages so that it can serve them. The
+edgectl package includes their digests, so that a hub cannot substitute others.
 """
 
 import gzip
@@ -28,24 +28,24 @@ SOURCE = Path(__file__).parents[3]
 SITE = "lib/python3/site-packages"
 SETTINGS = "home = /usr/bin\ninclude-system-site-packages = false\n"
 HANDED_OUT = "share/packages"
-"""Where hub and edgectl look for the packages of devices, or their digests."""
+"""Where the hub finds the device packages, and edgectl their digests."""
 SUMS = "SHA256SUMS"
 
 Fill = Callable[[Path], None]
-"""Puts something more into the environment of a package."""
+"""Adds further files to a package's Python environment."""
 
 
 def main() -> None:
-    """Build everything into the folder that was named, ``dist`` without one."""
+    """Build everything into the directory in ``argv[1]``, by default ``dist``."""
     out = Path(sys.argv[1] if len(sys.argv) > 1 else "dist").absolute()
     os.environ["SOURCE_DATE_EPOCH"] = str(payload.epoch_of(SOURCE))
     try:
         shutil.rmtree(out, ignore_errors=True)
         out.mkdir(parents=True)
-        os.chdir(SOURCE)  # hatchling builds what is here
+        os.chdir(SOURCE)  # hatchling builds the current directory
         build = ("-Pm", "hatchling", "build", "-d", out)
         tools.call(sys.executable, *build, extra=dict(os.environ))
-        _debian(next(out.glob("*.whl")))
+        _build_debs(next(out.glob("*.whl")))
         (out / SUMS).write_text(sums(out))
     except (ImageError, OSError) as error:
         sys.exit(f"package: {error}")
@@ -54,59 +54,57 @@ def main() -> None:
 
 
 def sums(folder: Path) -> str:
-    """Return the digests of the files in a folder, as sha256sum reads them."""
+    """Return the digests of the files in a folder, in the format of sha256sum."""
     return "".join(
         f"{hashlib.sha256(path.read_bytes()).hexdigest()}  {path.name}\n"
         for path in sorted(folder.iterdir())
     )
 
 
-def _debian(ours: Path) -> None:
-    machines: tuple[Architecture, ...] = get_args(Architecture)
+def _build_debs(wheel: Path) -> None:
+    architectures: tuple[Architecture, ...] = get_args(Architecture)
     with tempfile.TemporaryDirectory() as name:
         devices = Path(name)
-        for each in machines:
-            shutil.copy(make(NODE, each, ours), devices)
+        for each in architectures:
+            shutil.copy(make(NODE, each, wheel), devices)
 
-        def hand_out(home: Path) -> None:
+        def add_device_packages(home: Path) -> None:
             shutil.copytree(devices, home / HANDED_OUT)
 
-        def know(home: Path) -> None:
+        def add_checksums(home: Path) -> None:
             (home / HANDED_OUT).mkdir(parents=True)
             (home / HANDED_OUT / SUMS).write_text(sums(devices))
 
-        for each in machines:
-            make(HUB, each, ours, hand_out)
-            make(EDGECTL, each, ours, know)
+        for each in architectures:
+            make(HUB, each, wheel, add_device_packages)
+            make(EDGECTL, each, wheel, add_checksums)
 
 
 def make(
-    package: Package, machine: Architecture, ours: Path, fill: Fill = lambda _: None
+    package: Package, arch: Architecture, wheel: Path, add_files: Fill = lambda _: None
 ) -> Path:
-    """Return the package for one kind of machine, built beside ``ours``, our wheel.
+    """Build a Debian package next to Tutti's ``wheel`` and return its path.
 
     Raises:
-        ImageError: a wheel is missing for it, a hash differs, dpkg-deb failed.
+        ImageError: a wheel is missing, a hash differs, or dpkg-deb failed.
     """
-    made = ours.parent / f"{package.name}_{__version__}_{machine}.deb"
+    deb = wheel.parent / f"{package.name}_{__version__}_{arch}.deb"
     with tempfile.TemporaryDirectory() as name:
         root = Path(name) / "root"
         home = root / package.home[1:]
-        _environment(package, machine, ours, home)
-        fill(home)
+        _create_venv(package, arch, wheel, home)
+        add_files(home)
         add_system(package, root)
         payload.level(root, payload.epoch_of(SOURCE))
         size = sum(path.lstat().st_size for path in root.rglob("*")) // 1024
-        add_control(package, root, debian.control(package, __version__, machine, size))
-        # zstd: packed in a tenth of the time, and a quarter larger than with xz.
+        add_control(package, root, debian.control(package, __version__, arch, size))
+        # zstd takes a tenth of the time of xz, and the package is a quarter larger.
         pack = ("--root-owner-group", "-Zzstd", "-z9", "--build")
-        tools.call("dpkg-deb", *pack, root, made)
-    return made
+        tools.call("dpkg-deb", *pack, root, deb)
+    return deb
 
 
-def _environment(
-    package: Package, machine: Architecture, ours: Path, home: Path
-) -> None:
+def _create_venv(package: Package, arch: Architecture, wheel: Path, home: Path) -> None:
     site = home / SITE
     site.mkdir(parents=True)
     names = locks.needed(
@@ -116,17 +114,17 @@ def _environment(
     lock.write_text(locks.part((SOURCE / "requirements.lock").read_text(), names))
     for python in PYTHONS:
         fetched = home.parent / python
-        wheels.fetch(lock, machine, python, fetched)
+        wheels.fetch(lock, arch, python, fetched)
         shutil.copytree(fetched, site, dirs_exist_ok=True)
         shutil.rmtree(fetched)
         (home / "lib" / f"python{python}").symlink_to("python3")
     lock.unlink()
-    add_program(package, ours, home)
+    add_program(package, wheel, home)
 
 
-def add_program(package: Package, ours: Path, home: Path) -> None:
-    """Put in our wheel, the link to Python, and the package's command."""
-    wheels.unpack(ours, home / SITE)
+def add_program(package: Package, wheel: Path, home: Path) -> None:
+    """Add Tutti's modules, the Python link and the command to the environment."""
+    wheels.unpack(wheel, home / SITE)
     # edgectl needs everything: it runs hubs and devices in labs, and builds images.
     if package is not EDGECTL:
         pruning.prune(home / SITE, package.source)
@@ -137,7 +135,7 @@ def add_program(package: Package, ours: Path, home: Path) -> None:
 
 
 def add_system(package: Package, root: Path) -> None:
-    """Put in what the rest of the system reads: command, units, settings, manual."""
+    """Add the files outside the environment: command link, units, config, manual."""
     (root / "usr" / "bin").mkdir()
     link = root / "usr" / "bin" / package.program
     link.symlink_to(f"../lib/{package.name}/bin/{package.program}")
@@ -169,7 +167,7 @@ def add_system(package: Package, root: Path) -> None:
 
 
 def add_control(package: Package, root: Path, control: str) -> None:
-    """Put in what dpkg reads: fields, scripts, and which files are settings."""
+    """Add dpkg's control file, maintainer scripts and list of conffiles."""
     files = {"control": control, **debian.scripts(package)}
     in_etc = sorted(filter(Path.is_file, root.glob("etc/**/*")))
     settings = [f"/{path.relative_to(root)}" for path in in_etc]

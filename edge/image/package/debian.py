@@ -1,7 +1,7 @@
-"""What each Debian package of ours is: its control file, and what dpkg has to run.
+"""Definitions of the Debian packages, their control files and maintainer scripts.
 
-Removing a package leaves state and containers, purging it removes both. An upgrade
-starts the daemon again within seconds and touches no container.
+Removing a package keeps state and containers; purging it removes both. An upgrade
+restarts the daemon within seconds and leaves containers running.
 """
 
 from collections.abc import Mapping
@@ -11,21 +11,24 @@ from edge.install import packages
 
 LIBRARY = "/usr/lib"
 PYTHONS = ("3.11", "3.13")
-"""Of Debian 12 and 13. One folder serves both: compiled modules have names of their own
-for each Python."""
+"""The Python versions of Debian 12 and 13.
+
+They share one site-packages directory, because compiled modules have different file
+names for each version.
+"""
 TOO_NEW = "3.14"
-"""The first Python that our packages bring no compiled modules for."""
+"""The packages contain no compiled modules for this version or later."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Package:
-    """One package: the program in it, and what that needs.
+    """A Debian package of one Tutti program.
 
-    ``program`` and ``extra`` are names in pyproject.toml; ``source`` is the Python
-    package whose systemd folder has its units;
-    ``depends`` are Debian's packages besides Python; ``units`` run again after an
-    upgrade. ``purged`` is what `purge` removes, and the shell command before that.
-    ``after_upgrade`` is a module that runs after each installation on a booted system.
+    ``program`` and ``extra`` are names in pyproject.toml, and ``source`` is the
+    program's top-level Python package. ``depends`` lists Debian packages besides
+    Python. ``units`` are restarted after an upgrade. A purge runs ``purge_command`` and
+    removes ``purge_paths``. ``after_upgrade`` is a module that runs after each
+    installation on a booted system.
     """
 
     name: str
@@ -41,7 +44,7 @@ class Package:
 
     @property
     def home(self) -> str:
-        """Return the environment of the package."""
+        """Return the path of the package's Python environment."""
         return f"{LIBRARY}/{self.name}"
 
 
@@ -50,7 +53,7 @@ NODE = Package(
     program="edge-node",
     source="node",
     extra="node",
-    about="runs the containers that were signed for this device",
+    about="device daemon that runs signed container deployments",
     depends=tuple(packages.DEVICE),
     units=("edge-guard.service", "edge-node.service"),
     purged=(
@@ -65,7 +68,7 @@ HUB = Package(
     program="edge-hub",
     source="hub",
     extra="hub,postgres",
-    about="decides which device of a fleet runs what was signed",
+    about="hub that schedules deployments on a fleet of devices",
     depends=tuple(packages.HUB),
     units=("edge-hub.service",),
     purged=("/var/lib/tutti-hub", "/var/lib/private/tutti-hub"),
@@ -75,12 +78,12 @@ EDGECTL = Package(
     program="edgectl",
     source="edge",
     extra="cli",
-    about="signs what a fleet runs, and shows how it does",
+    about="command-line tool to deploy to and monitor a fleet",
 )
 
 
 def control(package: Package, version: str, architecture: str, kibibytes: int) -> str:
-    """Return the control file; ``kibibytes`` is the size once installed."""
+    """Render the control file; ``kibibytes`` is the installed size."""
     python = (f"python3 (>= {PYTHONS[0]})", f"python3 (<< {TOO_NEW})")
     fields = {
         "Package": package.name,
@@ -97,22 +100,21 @@ def control(package: Package, version: str, architecture: str, kibibytes: int) -
 
 
 def scripts(package: Package) -> Mapping[str, str]:
-    """Return the maintainer scripts by name."""
-    made = {
-        "postinst": _configured(package),
-        "prerm": _removed(package),
-        "postrm": _gone(package),
+    bodies = {
+        "postinst": _postinst(package),
+        "prerm": _prerm(package),
+        "postrm": _postrm(package),
     }
-    return {name: f"#!/bin/sh\nset -e\n{text}" for name, text in made.items()}
+    return {name: f"#!/bin/sh\nset -e\n{text}" for name, text in bodies.items()}
 
 
-def _configured(package: Package) -> str:
-    again = "".join(
+def _postinst(package: Package) -> str:
+    restarts = "".join(
         f"    if systemctl -q is-active {unit}; then\n"
         f"        deb-systemd-invoke restart {unit}\n    fi\n"
         for unit in package.units
     )
-    # Bytecode only saves time at a start: without it the package is installed, too.
+    # Bytecode only speeds up starts, so a failure here must not fail the installation.
     compile_all = (
         f"{package.home}/bin/python -m compileall -q {package.home}/lib/python3"
     )
@@ -122,12 +124,12 @@ def _configured(package: Package) -> str:
     return (
         f'[ "$1" = configure ] || exit 0\n{compile_all} >/dev/null || true\n'
         "if [ -d /run/systemd/system ]; then\n"
-        f"    systemctl daemon-reload\n{check}{again}fi\n"
+        f"    systemctl daemon-reload\n{check}{restarts}fi\n"
     )
 
 
-def _removed(package: Package) -> str:
-    """Bytecode is nobody's for dpkg, and would keep its folders from going."""
+def _prerm(package: Package) -> str:
+    """Also delete bytecode: dpkg does not own it and would leave its folders."""
     clean = f"find {package.home}/lib -name __pycache__ -prune -exec rm -rf {{}} +\n"
     if not package.units:
         return clean
@@ -139,7 +141,7 @@ def _removed(package: Package) -> str:
     )
 
 
-def _gone(package: Package) -> str:
+def _postrm(package: Package) -> str:
     reload = "if [ -d /run/systemd/system ]; then systemctl daemon-reload; fi\n"
     if not package.purged:
         return reload

@@ -1,4 +1,4 @@
-"""The part of the lock that one program needs: `requirements.lock` pins everything."""
+"""Select the entries of `requirements.lock` that one program needs."""
 
 from collections.abc import Callable, Iterable
 
@@ -8,24 +8,24 @@ from packaging.utils import canonicalize_name
 from edge.image.package.debian import PYTHONS
 
 Requires = Callable[[str], Iterable[str]]
-"""Return what a distribution requires, as its metadata spells it."""
+"""Returns the requirement strings in a distribution's metadata."""
 
 
 def needed(name: str, extra: str, requires: Requires) -> frozenset[str]:
-    """Return the names of all distributions that ``name[extra]`` needs, but itself."""
-    found: set[str] = set()
+    """Return the names of all distributions that ``name[extra]`` depends on."""
+    names: set[str] = set()
     todo = [(name, each) for each in extra.split(",")]
     while todo:
-        of, chosen = todo.pop()
-        for each in map(Requirement, requires(of)):
-            other = canonicalize_name(each.name)
-            if other not in found and _counts(each, chosen):
-                found.add(other)
-                todo += [(other, inner) for inner in ("", *each.extras)]
-    return frozenset(found)
+        parent, parent_extra = todo.pop()
+        for each in map(Requirement, requires(parent)):
+            dependency = canonicalize_name(each.name)
+            if dependency not in names and _applies(each, parent_extra):
+                names.add(dependency)
+                todo += [(dependency, inner) for inner in ("", *each.extras)]
+    return frozenset(names)
 
 
-def _counts(requirement: Requirement, extra: str) -> bool:
+def _applies(requirement: Requirement, extra: str) -> bool:
     marker = requirement.marker
     return marker is None or any(
         marker.evaluate({"extra": extra, "python_version": python})
@@ -34,7 +34,7 @@ def _counts(requirement: Requirement, extra: str) -> bool:
 
 
 def part(lock: str, names: frozenset[str]) -> str:
-    """Return the entries of a lock that have these names, hashes and all."""
+    """Return the lock file entries with these names, including their hashes."""
     entries = lock.replace("\\\n", "\\").splitlines()
-    kept = (each for each in entries if each.partition("==")[0] in names)
-    return "".join(f"{each}\n" for each in kept).replace("\\", "\\\n")
+    selected = (each for each in entries if each.partition("==")[0] in names)
+    return "".join(f"{each}\n" for each in selected).replace("\\", "\\\n")

@@ -82,7 +82,7 @@ def test_a_damaged_card_can_be_written_anew(image):
         file.seek(disk.read_table(image)[gpt.CARD].start)
         file.write(b"\xff" * gpt.MIB)
     with pytest.raises(
-        ImageError, match=r"partition TUTTI of .* is damaged; name both"
+        ImageError, match=r"partition TUTTI of .* is damaged; pass both"
     ):
         configure(image, join=images.join_text())
     configure(image, join=images.join_text(), network=NETWORK)
@@ -102,7 +102,7 @@ def test_an_image_without_a_join_file_needs_one_for_a_hub(image, tmp_path):
     """The hub is written in the join file."""
     (tmp_path / "bare").mkdir()
     bare, _ = images.image(tmp_path / "bare", text="")
-    with pytest.raises(ConfigError, match="name --join"):
+    with pytest.raises(ConfigError, match="pass --join"):
         configure(bare, hubs=("https://h:1",))
 
 

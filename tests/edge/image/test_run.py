@@ -53,7 +53,7 @@ def test_a_guest_that_ends_is_noticed(guest):
     guest.start()
     os.kill(guest.pid, signal.SIGKILL)
     with pytest.raises(
-        ImageError, match="'never said' on the console of g1 and is off"
+        ImageError, match=r"'never said' on the console of g1 \(powered off"
     ):
         guest.wait_for("never said", 30)
 
@@ -74,5 +74,5 @@ def test_what_qemu_refuses_is_repeated(guest, tmp_path):
     broken = Guest(
         tmp_path / "made.img", tmp_path / "g2", hardware, ("env", "-i", "PATH=/")
     )
-    with pytest.raises(ImageError, match=r"cannot switch on g2: .*qemu"):
+    with pytest.raises(ImageError, match=r"cannot power on g2: .*qemu"):
         broken.start()

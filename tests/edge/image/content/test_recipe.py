@@ -89,8 +89,8 @@ def test_drivers_stay_for_devices_that_containers_ask_for(module, stays):
     ("old", "new", "problem"),
     [
         ("title =", "titel =", "unknown field 'titel'"),
-        ('title = "Test"', "", "title must be a text"),
-        ('"bookworm"', "12", "suite must be a text"),
+        ('title = "Test"', "", "title must be a string"),
+        ('"bookworm"', "12", "suite must be a string"),
         ('"amd64"', '"i386"', "architecture must be one of amd64, arm64"),
         ('["firmware-iwlwifi"]', "[1]", "lists of names"),
         ("title =", "title", "cannot read the recipe"),
@@ -106,7 +106,7 @@ def test_a_bad_recipe_says_what_is_wrong(tmp_path, old, new, problem):
 def test_an_unknown_recipe_names_the_known(tmp_path):
     """And a name is no path."""
     made(tmp_path, GOOD)
-    with pytest.raises(ImageError, match="it has test"):
+    with pytest.raises(ImageError, match="found: test"):
         recipe.read(tmp_path, "../tmp")
 
 

@@ -72,7 +72,7 @@ def test_a_root_that_is_no_squashfs_is_refused(tmp_path):
     """The kernel would say so, but only on the device."""
     parts = images.parts(tmp_path / "parts")
     parts.root.write_bytes(b"something else")
-    with pytest.raises(ImageError, match="it is no squashfs"):
+    with pytest.raises(ImageError, match="it is not a squashfs"):
         assemble.assemble(parts, Card(), tmp_path / "x.img", images.silent)
 
 

@@ -27,7 +27,7 @@ def test_other_hubs_replace_those_of_the_join_file():
 
 def test_an_expired_voucher_does_not_get_on_cards():
     """It would be noticed in the field otherwise."""
-    with pytest.raises(ConfigError, match=r"closed at 2001-09-09 01:46 UTC; make a"):
+    with pytest.raises(ConfigError, match=r"expired at 2001-09-09 01:46 UTC; make a"):
         card.join_text(images.join_text(), (), now=images.CLOSES_AT)
 
 
@@ -49,9 +49,9 @@ def test_wifi_is_added_to_the_network():
     [
         ("hostname = ", "", "damaged"),
         ("host = 'x'", "", "host"),
-        ("", "hostname = 'x'", "not made of"),
+        ("", "hostname = 'x'", "must contain only"),
         ("", "[[wifi", "damaged"),
-        (WIFI, WIFI, "names some already"),
+        (WIFI, WIFI, "already has some"),
     ],
 )
 def test_a_network_that_no_device_reads_is_refused(network, wifi, problem):
@@ -62,7 +62,7 @@ def test_a_network_that_no_device_reads_is_refused(network, wifi, problem):
 
 def test_the_example_can_be_used():
     """Once its marks are removed, it is a network file."""
-    lines = card.NO_NETWORK.split("start. Take away the marks of the lines you need:")
+    lines = card.NO_NETWORK.split("Uncomment the lines you need:")
     text = "\n".join(
         line.removeprefix("# ").rstrip("#") for line in lines[1].split("\n")
     )

@@ -45,7 +45,7 @@ def test_a_file_that_was_cut_short_is_refused(tmp_path, image):
     packed = tmp_path / "a.zst"
     packing.pack(image, packed, images.silent)
     packed.write_bytes(packed.read_bytes()[:-20])
-    with pytest.raises(ImageError, match=r"cannot go on unpacking .*a.zst"):
+    with pytest.raises(ImageError, match=r"cannot finish decompressing .*a.zst"):
         packing.unpack(packed, tmp_path / "b", images.silent)
 
 
