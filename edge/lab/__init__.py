@@ -1,6 +1,6 @@
-"""Open this to change the lab: a fleet on one machine, to try things in.
+"""The lab: a whole fleet on one machine, for trying things out and for tests.
 
-Machines are network namespaces on one bridge, each with its own Podman store; the
-broker, the registry and the containers are real. What the lab starts, it ends; what it
-makes, `down` removes, also after a crash of any of its parts.
+Machines are network namespaces on one bridge, each with its own Podman store. The
+broker, the registry and the containers are real. `edgectl lab down` stops every process
+and removes everything that the lab created, even after a crash.
 """

@@ -1,8 +1,8 @@
-"""``./dev demo``: a whole fleet on this machine, narrated, then removed.
+"""``./dev demo``: run a narrated fleet on this machine, then remove it.
 
-Every step is the command a person would type, run as it stands; what is printed is what
-it printed. Lab, keys and context live in places of the demo's own, so nothing of yours
-is touched, and everything is gone at the end, also after Ctrl-C.
+Each step runs the command that it shows and prints its real output. The lab, keys and
+context are in a temporary directory, so your own are not touched. Everything is removed
+at the end, even after Ctrl-C.
 """
 
 import argparse
@@ -22,9 +22,9 @@ from functools import partial
 from pathlib import Path
 
 OCTET = 91
-"""The second number of the demo's addresses; 90 is the default lab's."""
-ANSWER_WITHIN = 60.0  # seconds; a lab on one slow core boots a device in about ten
-LOOK_EVERY = 0.5  # seconds between looks at what hub or devices know
+"""Second octet of the demo's subnet. The default lab uses 90."""
+ANSWER_WITHIN = 60.0  # seconds; a device boots in about ten on one slow core
+LOOK_EVERY = 0.5  # seconds
 WEB_PORT, SHOP_PORT = 8080, 8081
 SECRET = "correct horse battery staple"  # noqa: S105 - shown on purpose
 
@@ -59,15 +59,14 @@ secrets = { token = "/run/secrets/token" }
 EDGECTL = (sys.executable, "-Pm", "edge.ctl.main")
 
 
-class DemoFailed(Exception):  # noqa: N818 - reads as what happened
-    """A step did not do what it says."""
+class DemoFailed(Exception):  # noqa: N818
+    """A step of the demo failed."""
 
 
 class Stage:
-    """Where the demo plays: a folder of its own and the commands' environment."""
+    """The demo's temporary directory, lab addresses and command environment."""
 
     def __init__(self, folder: Path, octet: int) -> None:
-        """Prepare the environment; nothing runs yet."""
         self.folder = folder
         self.name = f"demo{octet}"
         self.subnet = f"10.{octet}.0.0/24"
@@ -79,61 +78,61 @@ class Stage:
         }
         self.environment = {**os.environ, **home}
 
-    def edgectl(self, *words: str, given: str | None = None) -> str:
-        """Show and run one edgectl command; return what it printed."""
-        return self.run("edgectl", *words, given=given)
+    def edgectl(self, *args: str, stdin: str | None = None) -> str:
+        """Print and run an edgectl command; return its output."""
+        return self.run("edgectl", *args, stdin=stdin)
 
-    def ask(self, *words: str) -> str:
-        """Run one edgectl command without showing it; return "" when it fails."""
-        done = subprocess.run(
-            [*EDGECTL, *words],
+    def ask(self, *args: str) -> str:
+        """Run an edgectl command silently; return its output, or "" if it fails."""
+        result = subprocess.run(
+            [*EDGECTL, *args],
             env=self.environment,
             cwd=self.folder,
             capture_output=True,
             text=True,
             check=False,
         )
-        return "" if done.returncode else done.stdout
+        return "" if result.returncode else result.stdout
 
-    def lab(self, verb: str, *words: str) -> str:
-        """Show and run one command about this lab."""
-        return self.edgectl("lab", verb, "--name", self.name, *words)
+    def lab(self, verb: str, *args: str) -> str:
+        """Print and run an `edgectl lab` command for this lab."""
+        return self.edgectl("lab", verb, "--name", self.name, *args)
 
     def manifest(self, name: str, text: str) -> None:
-        """Write a manifest that names this lab's registry."""
+        """Write a manifest, with this lab's registry filled in."""
         path = self.folder / name
         path.write_text(text.replace("REGISTRY", self.registry))
 
-    def run(self, *words: str, given: str | None = None) -> str:
-        """Show and run a command; raise `DemoFailed` unless it succeeds."""
-        shown = " ".join(words) + (" <<< …" if given is not None else "")
+    def run(self, *args: str, stdin: str | None = None) -> str:
+        """Print and run a command; raise `DemoError` if it fails."""
+        shown = " ".join(args) + (" <<< …" if stdin is not None else "")
         print(f"\n\033[1m$ {shown}\033[0m", flush=True)
-        command = [*EDGECTL, *words[1:]] if words[0] == "edgectl" else list(words)
-        done = subprocess.run(
+        command = [*EDGECTL, *args[1:]] if args[0] == "edgectl" else list(args)
+        result = subprocess.run(
             command,
             env=self.environment,
             cwd=self.folder,
-            input=given,
+            input=stdin,
             stdout=subprocess.PIPE,
             text=True,
             check=False,
         )
-        print(done.stdout, end="", flush=True)
-        if done.returncode:
-            raise DemoFailed(f"{shown!r} ended with exit code {done.returncode}")
-        return done.stdout
+        print(result.stdout, end="", flush=True)
+        if result.returncode:
+            raise DemoFailed(f"{shown!r} failed with exit code {result.returncode}")
+        return result.stdout
 
 
 def main() -> None:
-    """Play the demo; exit 0 when every step did what it says."""
+    """Run the demo; exit with 0 if every step succeeded."""
     parser = argparse.ArgumentParser(prog="demo", description=__doc__)
-    parser.add_argument("--octet", type=int, default=OCTET, help="of 10.OCTET.0.0/24")
+    parser.add_argument("--octet", type=int, default=OCTET, help="use 10.OCTET.0.0/24")
     octet = parser.parse_args().octet
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
-    stage = Stage(Path(tempfile.mkdtemp(prefix="tutti-demo-")), octet)
+    demo = Stage(Path(tempfile.mkdtemp(prefix="tutti-demo-")), octet)
     try:
-        _play(stage)
-        _look_around(stage)
+        _run_steps(demo)
+        _pause_for_user(demo)
     except DemoFailed as error:
         print(f"\ndemo: {error}", file=sys.stderr)
         sys.exit(1)
@@ -141,154 +140,171 @@ def main() -> None:
         print("\ndemo: interrupted", file=sys.stderr)
         sys.exit(130)
     finally:
-        _clean_up(stage)
-    _say("Everything is removed. `edgectl lab up` gives you a lab to keep.")
+        _clean_up(demo)
+    _narrate("Everything is removed. Run `edgectl lab up` to start your own lab.")
 
 
-def _play(stage: Stage) -> None:
-    stage.manifest("web.toml", WEB)
-    stage.manifest("sensor.toml", SENSOR)
-    stage.manifest("shop.toml", SHOP)
-    _say("1. A lab: registry, broker, hub, and three devices that enrol by themselves.")
-    stage.lab("up", "--subnet", stage.subnet, "--nodes", "3")
-    stage.edgectl("get", "nodes")
-    _deploy(stage)
-    _secret(stage)
-    _crash(stage)
-    holder = _deploy_shop(stage)
-    taker = _take_over(stage, holder)
-    _offline_reboot(stage, holder)
-    _hub_learns(stage, taker)
-    stage.edgectl("delete", "sensor")
-    stage.edgectl("ps")
+def _run_steps(demo: Stage) -> None:
+    demo.manifest("web.toml", WEB)
+    demo.manifest("sensor.toml", SENSOR)
+    demo.manifest("shop.toml", SHOP)
+    _narrate(
+        "1. Start a lab: a registry, a broker, a hub and three self-enrolling devices."
+    )
+    demo.lab("up", "--subnet", demo.subnet, "--nodes", "3")
+    demo.edgectl("get", "nodes")
+    _deploy(demo)
+    _secret(demo)
+    _crash(demo)
+    owner = _deploy_shop(demo)
+    successor = _fail_over(demo, owner)
+    _offline_reboot(demo, owner)
+    _reconnect_hub(demo, successor)
+    demo.edgectl("delete", "sensor")
+    demo.edgectl("ps")
 
 
-def _look_around(stage: Stage) -> None:
-    """Leave a person at a terminal time to look; nobody else waits for Enter."""
+def _pause_for_user(demo: Stage) -> None:
+    """Wait for Enter before cleaning up, if the demo runs in a terminal."""
     if os.environ.get("CI") or not (sys.stdin.isatty() and sys.stdout.isatty()):
         return
-    status = json.loads(stage.ask("lab", "status", "--name", stage.name, "-o", "json"))
-    _say(f"See it in your browser: {status['dashboard']}")
+    status = json.loads(demo.ask("lab", "status", "--name", demo.name, "-o", "json"))
+    _narrate(f"Open the dashboard: {status['dashboard']}")
     print("Try `edgectl` in another terminal with these variables:")
     for name in ("EDGE_HOME", "EDGE_LAB_HOME"):
-        print(f"  export {name}={shlex.quote(stage.environment[name])}")
+        print(f"  export {name}={shlex.quote(demo.environment[name])}")
     input("Press Enter to remove everything. ")
 
 
-def _deploy(stage: Stage) -> None:
-    _say(
-        "2. A deploy: planned, signed here, placed by the hub, checked by each device."
+def _deploy(demo: Stage) -> None:
+    _narrate(
+        "2. Deploy: you sign it, the hub schedules it, and each device verifies it."
     )
-    stage.edgectl("plan", "web.toml")
-    stage.edgectl("deploy", "web.toml", "--yes")
-    stage.edgectl("ps")
-    for node, address in stage.addresses.items():
-        print(f"{node} answers: {_answer(address)}")
+    demo.edgectl("plan", "web.toml")
+    demo.edgectl("deploy", "web.toml", "--yes")
+    demo.edgectl("ps")
+    for node, address in demo.addresses.items():
+        print(f"{node} responds: {_await_response(address)}")
 
 
-def _secret(stage: Stage) -> None:
-    _say("3. A secret: sealed on this machine, for the devices that may run it alone.")
-    stage.edgectl("node", "label", "n1", "role=sensor")
-    words = ("secret", "set", "sensor/token", "--from-file", "-", "--yes")
-    stage.edgectl(*words, given=SECRET)
-    stage.edgectl("deploy", "sensor.toml", "--yes")
+def _secret(demo: Stage) -> None:
+    _narrate(
+        "3. Set a secret: it is encrypted here, for only the devices that need it."
+    )
+    demo.edgectl("node", "label", "n1", "role=sensor")
+    args = ("secret", "set", "sensor/token", "--from-file", "-", "--yes")
+    demo.edgectl(*args, stdin=SECRET)
+    demo.edgectl("deploy", "sensor.toml", "--yes")
     read = f"podman exec {_container('sensor')} cat /run/secrets/token"
-    inside = stage.lab("exec", "n1", "--", "sh", "-c", f"{read}; echo")
+    inside = demo.lab("exec", "n1", "--", "sh", "-c", f"{read}; echo")
     if inside.strip() != SECRET:
-        raise DemoFailed("the container does not see its secret")
-    found = _search(stage.folder, SECRET.encode())
-    print(f"in plain text on any disk of the fleet: {found or 'nowhere'}")
-    if found:
-        raise DemoFailed("the secret is on a disk")
+        raise DemoFailed("the container cannot read its secret")
+    leaks = _files_containing(demo.folder, SECRET.encode())
+    print(f"secret stored in plain text: {leaks or 'nowhere'}")
+    if leaks:
+        raise DemoFailed("the secret is on a disk in plain text")
 
 
-def _crash(stage: Stage) -> None:
-    _say("4. A crash: the web server on n2 is killed, and repaired where it was.")
+def _crash(demo: Stage) -> None:
+    _narrate(
+        "4. Crash a container: the web server on n2 is killed, and n2 restarts it."
+    )
     find = f"podman inspect -f '{{{{.State.Pid}}}}' {_container('web')}"
     kill = f"kill -9 $({find})"
-    stage.lab("exec", "n2", "--", "sh", "-c", kill)
-    began = time.monotonic()
-    answer = _answer(stage.addresses["n2"])
-    print(f"n2 answers again after {time.monotonic() - began:.2f} s: {answer}")
+    demo.lab("exec", "n2", "--", "sh", "-c", kill)
+    start = time.monotonic()
+    response = _await_response(demo.addresses["n2"])
+    print(f"n2 responds again after {time.monotonic() - start:.2f} s: {response}")
 
 
-def _deploy_shop(stage: Stage) -> str:
-    """Deploy what may move, and wait until the neighbours know; return who runs it."""
-    _say("5. A shop's till: one replica, which a neighbour may take over.")
-    stage.edgectl("plan", "shop.toml")
-    stage.edgectl("deploy", "shop.toml", "--yes")
-    (row,) = json.loads(stage.ask("ps", "shop", "-o", "json"))
-    for node in stage.addresses:
-        _wait(partial(_knows_shop, stage, node), f"{node} knows who runs it")
+def _deploy_shop(demo: Stage) -> str:
+    """Deploy the till, wait until it can fail over, and return its device."""
+    _narrate(
+        "5. Deploy a shop's till: one replica that can fail over to another device."
+    )
+    demo.edgectl("plan", "shop.toml")
+    demo.edgectl("deploy", "shop.toml", "--yes")
+    (row,) = json.loads(demo.ask("ps", "shop", "-o", "json"))
+    for node in demo.addresses:
+        _wait(partial(_can_fail_over, demo, node), f"{node} to get the failover plan")
     return str(row["node"])
 
 
-def _take_over(stage: Stage, holder: str) -> str:
-    """Kill the device that runs the till, hub and broker away; return who took over."""
-    _say(f"6. Nobody to ask: hub and broker are cut off, and {holder} loses its power.")
-    stage.lab("cut", "hub")
-    stage.lab("cut", "broker")
-    stage.lab("kill", holder)
-    began = time.monotonic()
-    rest = [each for each in stage.addresses if each != holder]
-    taker = _first_to_answer(stage, rest)
-    took = time.monotonic() - began
-    print(f"{taker} took over: the till answers there {took:.2f} s after the loss")
-    stage.lab("exec", taker, "--", "edge-node", "events", "-n", "4")
-    return taker
+def _fail_over(demo: Stage, owner: str) -> str:
+    """Power off the till's device with no hub or broker; return the successor."""
+    _narrate(
+        f"6. Fail over without a hub: hub and broker go offline, {owner} loses power."
+    )
+    demo.lab("cut", "hub")
+    demo.lab("cut", "broker")
+    demo.lab("kill", owner)
+    start = time.monotonic()
+    others = [each for each in demo.addresses if each != owner]
+    successor = _first_to_respond(demo, others)
+    took = time.monotonic() - start
+    print(f"{successor} took over: the till is back {took:.2f} s after the power loss")
+    demo.lab("exec", successor, "--", "edge-node", "events", "-n", "4")
+    return successor
 
 
-def _offline_reboot(stage: Stage, node: str) -> None:
-    _say(f"7. {node} has power again, and still nobody to ask but its neighbours.")
-    stage.lab("boot", node)
-    began = time.monotonic()
-    answer = _answer(stage.addresses[node])
-    took = time.monotonic() - began
-    print(f"{node} runs its web server again, {took:.1f} s later: {answer}")
-    stage.lab("exec", node, "--", "edge-node", "status")
+def _offline_reboot(demo: Stage, node: str) -> None:
+    _narrate(
+        f"7. Reboot offline: {node} powers on while hub and broker are still offline."
+    )
+    demo.lab("boot", node)
+    start = time.monotonic()
+    response = _await_response(demo.addresses[node])
+    took = time.monotonic() - start
+    print(f"{node} runs its web server again, {took:.1f} s later: {response}")
+    demo.lab("exec", node, "--", "edge-node", "status")
 
 
-def _hub_learns(stage: Stage, taker: str) -> None:
-    _say("8. Hub and broker are back: they learn what happened, and move nothing.")
-    stage.lab("heal", "hub")
-    stage.lab("heal", "broker")
-    _wait(lambda: _runs_shop(stage) == taker, f"the hub knows that {taker} runs it")
-    stage.edgectl("ps", "shop")
-    if not _fetch(stage.addresses[taker], SHOP_PORT):
-        raise DemoFailed(f"the till answers no more on {taker}")
+def _reconnect_hub(demo: Stage, successor: str) -> None:
+    _narrate(
+        "8. Reconnect: the hub learns of the failover and leaves the till where it is."
+    )
+    demo.lab("heal", "hub")
+    demo.lab("heal", "broker")
+    _wait(
+        lambda: _till_device(demo) == successor,
+        f"the hub to list the till on {successor}",
+    )
+    demo.edgectl("ps", "shop")
+    if not _fetch(demo.addresses[successor], SHOP_PORT):
+        raise DemoFailed(f"the till no longer responds on {successor}")
 
 
-def _knows_shop(stage: Stage, node: str) -> bool:
-    """Return whether a device could take the till over: it knows whose it is."""
-    words = ("lab", "exec", "--name", stage.name, node, "--", "edge-node", "status")
-    said = json.loads(stage.ask(*words, "-o", "json") or "{}").get("site_view", {})
-    alive = [each for each in said.get("peers", ()) if each["state"] == "alive"]
-    slots = [each["slot"] for each in said.get("slots", ()) if each["holder"]]
-    return len(alive) == len(stage.addresses) - 1 and "shop/till.1" in slots
+def _can_fail_over(demo: Stage, node: str) -> bool:
+    """Return whether a device sees its peers and knows the till's owner."""
+    args = ("lab", "exec", "--name", demo.name, node, "--", "edge-node", "status")
+    view = json.loads(demo.ask(*args, "-o", "json") or "{}").get("site_view", {})
+    alive = [each for each in view.get("peers", ()) if each["state"] == "alive"]
+    slots = [each["slot"] for each in view.get("slots", ()) if each["holder"]]
+    return len(alive) == len(demo.addresses) - 1 and "shop/till.1" in slots
 
 
-def _runs_shop(stage: Stage) -> str:
-    """Return where the till works by the hub's word, "" for nowhere and for twice."""
-    rows = json.loads(stage.ask("ps", "shop", "-o", "json") or "[]")
+def _till_device(demo: Stage) -> str:
+    """Return the till's device according to the hub, or "" unless exactly one."""
+    rows = json.loads(demo.ask("ps", "shop", "-o", "json") or "[]")
     nodes = [str(row["node"]) for row in rows if row["healthy"]]
     return nodes[0] if len(rows) == 1 and nodes else ""
 
 
-def _first_to_answer(stage: Stage, nodes: list[str]) -> str:
-    end = time.monotonic() + ANSWER_WITHIN
-    while time.monotonic() < end:
+def _first_to_respond(demo: Stage, nodes: list[str]) -> str:
+    deadline = time.monotonic() + ANSWER_WITHIN
+    while time.monotonic() < deadline:
         for node in nodes:
-            if _fetch(stage.addresses[node], SHOP_PORT):
+            if _fetch(demo.addresses[node], SHOP_PORT):
                 return node
         time.sleep(0.02)
-    raise DemoFailed(f"no neighbour took over within {ANSWER_WITHIN:.0f} s")
+    raise DemoFailed(f"no device took over within {ANSWER_WITHIN:.0f} s")
 
 
-def _wait(is_so: Callable[[], bool], what: str) -> None:
-    end = time.monotonic() + ANSWER_WITHIN
-    while not is_so():
-        if time.monotonic() > end:
-            raise DemoFailed(f"not so within {ANSWER_WITHIN:.0f} s: {what}")
+def _wait(condition: Callable[[], bool], what: str) -> None:
+    deadline = time.monotonic() + ANSWER_WITHIN
+    while not condition():
+        if time.monotonic() > deadline:
+            raise DemoFailed(f"waited {ANSWER_WITHIN:.0f} s for {what}")
         time.sleep(LOOK_EVERY)
 
 
@@ -296,31 +312,31 @@ def _container(deployment: str) -> str:
     return f"$(podman ps -q --filter label=tutti.deployment={deployment})"
 
 
-def _say(sentence: str) -> None:
+def _narrate(sentence: str) -> None:
     print(f"\n\033[1;36m{sentence}\033[0m", flush=True)
 
 
 def _fetch(address: str, port: int = WEB_PORT) -> str:
     try:
-        with urllib.request.urlopen(f"http://{address}:{port}/", timeout=1) as answer:
-            return str(answer.read(200).decode(errors="replace").strip())
+        with urllib.request.urlopen(f"http://{address}:{port}/", timeout=1) as response:
+            return str(response.read(200).decode(errors="replace").strip())
     except (OSError, urllib.error.URLError):
         return ""
 
 
-def _answer(address: str) -> str:
-    """Return what a device answers, once it does."""
-    end = time.monotonic() + ANSWER_WITHIN
-    while time.monotonic() < end:
-        answer = _fetch(address)
-        if answer:
-            return answer
+def _await_response(address: str) -> str:
+    """Wait for a device's web server and return its response."""
+    deadline = time.monotonic() + ANSWER_WITHIN
+    while time.monotonic() < deadline:
+        response = _fetch(address)
+        if response:
+            return response
         time.sleep(0.02)
-    raise DemoFailed(f"no answer within {ANSWER_WITHIN:.0f} s")
+    raise DemoFailed(f"no response within {ANSWER_WITHIN:.0f} s")
 
 
-def _search(folder: Path, needle: bytes) -> list[str]:
-    """Return files that hold the secret; the operator's keys are elsewhere, sealed."""
+def _files_containing(folder: Path, needle: bytes) -> list[str]:
+    """Return the files below ``folder`` that contain ``needle``."""
     return [
         str(path.relative_to(folder))
         for path in sorted(folder.rglob("*"))
@@ -328,13 +344,13 @@ def _search(folder: Path, needle: bytes) -> list[str]:
     ]
 
 
-def _clean_up(stage: Stage) -> None:
-    _say("Cleaning up.")
+def _clean_up(demo: Stage) -> None:
+    _narrate("Cleaning up.")
     try:
-        stage.lab("down")
+        demo.lab("down")
     except DemoFailed as error:
         print(f"demo: {error}", file=sys.stderr)
-    shutil.rmtree(stage.folder, ignore_errors=True)
+    shutil.rmtree(demo.folder, ignore_errors=True)
 
 
 if __name__ == "__main__":

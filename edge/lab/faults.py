@@ -1,8 +1,8 @@
-"""What can go wrong on a lab that is up, beyond power and cables: `edgectl lab …`.
+"""Fault injection for `edgectl lab`: delay, partitions, frozen programs, CPU load.
 
-Each fault lasts until it is ended, by its own verb or by `heal`; a hog ends by itself.
-Loss, one-way lines and partitions are the switch's and outlive a machine's power; a
-delay, a frozen program and a hog go with it.
+A fault lasts until its own command or `heal` ends it; only CPU load ends by itself.
+Packet loss, one-way links and partitions are rules in the switch and survive a
+machine's power loss. Delays, frozen programs and CPU load do not.
 """
 
 import os
@@ -18,7 +18,7 @@ from edge.lab.substrate import Substrate
 
 HOG = "hog"
 HOG_FOR = 30.0
-# $1 loops for $2 seconds; SIGTERM takes them along.
+# Runs $1 busy loops for $2 seconds. SIGTERM ends all of them.
 HOG_SCRIPT = """
 trap 'trap - TERM; kill 0' TERM
 while [ "$1" -gt "${count:=0}" ]; do
@@ -31,19 +31,19 @@ STOPPED = "T"  # proc(5), /proc/PID/stat
 
 
 class Faults:
-    """The faults of one lab. Every method raises `LabError` when it cannot."""
+    """Injects faults into one lab. Every method raises `LabError` on failure."""
 
-    def __init__(self, substrate: Substrate) -> None:
-        self._substrate = substrate
-        self._lab: LabLayout = substrate.lab
+    def __init__(self, controller: Substrate) -> None:
+        self._controller = controller
+        self._lab: LabLayout = controller.lab
 
     def one_way(self, name: str, direction: Direction) -> None:
-        """Drop all a machine sends (``out``), or all it would receive (``in``)."""
+        """Drop all frames that a machine sends (``out``) or receives (``in``)."""
         filters.set_one_way(self._lab, self._lab.machine(name), direction)
 
     def delay(self, name: str, least: float, most: float) -> None:
-        """Hold up every frame each way for ``least`` to ``most`` seconds; 0 ends it."""
-        self._substrate.enter(name)
+        """Delay each frame by ``least`` to ``most`` seconds; 0 removes the delay."""
+        self._controller.enter(name)
         machine = self._lab.machine(name)
         if most > 0:
             delay.put(self._lab, machine, least, most)
@@ -51,48 +51,50 @@ class Faults:
             delay.take_away(self._lab, machine)
 
     def partition(self, groups: Sequence[Iterable[str]]) -> None:
-        """Let no machine of a group reach one of another; who is in none reaches all.
+        """Block traffic between the groups, replacing any earlier partition.
 
-        It replaces the partition before.
+        A machine that is in no group still reaches all others.
         """
         machines = [[self._lab.machine(name) for name in group] for group in groups]
         named = [machine.name for group in machines for machine in group]
         if len(set(named)) < len(named) or not all(machines):
-            raise LabError("cannot divide the lab: name each machine in one group")
+            raise LabError(
+                "cannot partition the lab: a group is empty or repeats a machine"
+            )
         filters.partition(self._lab, machines)
 
     def freeze(self, name: str, title: str) -> None:
-        """Stop a program of a machine where it is; its kernel answers on."""
+        """Suspend a program with SIGSTOP. Its machine's kernel keeps responding."""
         os.kill(self._pid(name, title), signal.SIGSTOP)
 
     def thaw(self, name: str, title: str) -> None:
-        """Let a frozen program go on; one that runs is left alone."""
+        """Resume a frozen program. A running one is not affected."""
         os.kill(self._pid(name, title), signal.SIGCONT)
 
     def hog(self, name: str, loops: int, seconds: float = HOG_FOR) -> None:
-        """Keep processors busy from a machine, at no lower priority than anybody."""
-        self._substrate.end(name, HOG)
-        words = ("sh", "-c", HOG_SCRIPT, "sh", str(loops), f"{seconds:g}")
-        self._substrate.start(name, HOG, words, {})
+        """Load the CPUs from a machine with busy loops at normal priority."""
+        self._controller.end(name, HOG)
+        argv = ("sh", "-c", HOG_SCRIPT, "sh", str(loops), f"{seconds:g}")
+        self._controller.start(name, HOG, argv, {})
 
     def heal(self, name: str, title: str) -> None:
-        """End every fault of a machine; power it has lost stays lost."""
+        """End all faults of a machine, except a power loss."""
         machine = self._lab.machine(name)
         filters.end_one_way(self._lab, machine)
         filters.release(self._lab, machine)
         delay.take_away(self._lab, machine)
-        self._substrate.end(name, HOG)
-        self._substrate.heal(name)
-        if self._substrate.pid_of(name, title) is not None:
+        self._controller.end(name, HOG)
+        self._controller.heal(name)
+        if self._controller.pid_of(name, title) is not None:
             self.thaw(name, title)
 
     def heal_all(self, titles: dict[str, str]) -> None:
-        """End every fault of every machine that has power, and the partition.
+        """End the partition and the faults of all machines.
 
-        ``titles`` names the program of each machine.
+        ``titles`` maps each machine to the name of its program.
         """
         filters.end_partition(self._lab)
-        for condition in self._substrate.conditions():
+        for condition in self._controller.conditions():
             name = condition.machine.name
             if condition.powered:
                 self.heal(name, titles.get(name, ""))
@@ -101,29 +103,31 @@ class Faults:
                 filters.set_loss(self._lab, condition.machine, 0)
 
     def shown(self, titles: dict[str, str]) -> dict[str, tuple[str, ...]]:
-        """Return the faults of each machine in words; loss and power are conditions."""
+        """Describe each machine's faults, except packet loss and power loss."""
         one_ways, groups = filters.one_ways(self._lab), filters.groups(self._lab)
         return {
             machine.name: (
                 *_one_way(one_ways.get(machine.port)),
                 *_delay(delay.of(self._lab, machine)),
                 *_partition(machine, groups),
-                *self._programs(machine, titles.get(machine.name, "")),
+                *self._process_faults(machine, titles.get(machine.name, "")),
             )
             for machine in self._lab.machines
         }
 
-    def _programs(self, machine: Machine, title: str) -> Iterable[str]:
-        pid = self._substrate.pid_of(machine.name, title) if title else None
+    def _process_faults(self, machine: Machine, title: str) -> Iterable[str]:
+        pid = self._controller.pid_of(machine.name, title) if title else None
         if pid is not None and processes.state(pid) == STOPPED:
             yield f"{title} is frozen"
-        if self._substrate.pid_of(machine.name, HOG) is not None:
-            yield "a hog is busy"
+        if self._controller.pid_of(machine.name, HOG) is not None:
+            yield "CPU hog is running"
 
     def _pid(self, name: str, title: str) -> int:
-        pid = self._substrate.pid_of(name, title)
+        pid = self._controller.pid_of(name, title)
         if pid is None:
-            raise LabError(f"cannot find {title or 'a program'} on {name}: none runs")
+            raise LabError(
+                f"cannot find {title or 'a program'} on {name}: it is not running"
+            )
         return pid
 
 
@@ -135,11 +139,11 @@ def _one_way(direction: Direction | None) -> Iterable[str]:
 
 def _delay(span: tuple[float, float] | None) -> Iterable[str]:
     if span is not None:
-        yield f"{span[0] * 1000:g} to {span[1] * 1000:g} ms late"
+        yield f"{span[0] * 1000:g} to {span[1] * 1000:g} ms delay"
 
 
 def _partition(machine: Machine, groups: Sequence[Sequence[str]]) -> Iterable[str]:
     for group in groups:
         if machine.port in group:
             rest = [port for port in group if port != machine.port]
-            yield f"divided off with {', '.join(rest) or 'nobody'}"
+            yield f"partitioned with {', '.join(rest) or 'no other machine'}"

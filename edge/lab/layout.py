@@ -1,18 +1,18 @@
-"""Where everything of a lab is: names, addresses and paths, all derived.
+"""The names, addresses and paths of a lab.
 
-A lab is known by its name, its /24 and its nodes with their sites. Everything else
-follows, so a lab whose record is damaged can still be found and removed by name:
+All of them are derived from the lab's name, its /24 subnet and its nodes, so a lab
+whose record is damaged can still be found and removed by name.
 
-- namespaces ``<lab>-lan`` (the switch) and ``<lab>-<machine>``; a lab's name holds no
-  hyphen, so no lab's namespaces look like another's;
-- ``.1`` is the host and the registry, ``.2`` the hub, ``.3`` the broker, further
-  servers from ``.5``, nodes from ``.11``, guests (`edge.lab.network.guests`) from
-  ``.231``; a machine's MAC is its address behind a locally administered prefix, the
-  same after every boot;
-- a machine's *disk* is ``folder`` (survives power loss), its *memory* is ``run`` (a
-  tmpfs, gone with the power). Sockets are in ``run``: their paths must stay short.
+* The namespaces are ``<lab>-lan`` (the switch) and ``<lab>-<machine>``. Lab names have
+  no hyphen, so the namespaces of two labs cannot be confused.
+* ``.1`` is the host and the registry, ``.2`` the hub and ``.3`` the broker. Further
+  servers start at ``.5``, nodes at ``.11`` and guests (`edge.lab.network.guests`) at
+  ``.231``. A MAC address is the IP address with a locally administered prefix, so it is
+  the same after every boot.
+* A machine's disk is ``folder``, which survives a power loss. Its memory is ``run``, a
+  tmpfs, which does not. Sockets are in ``run``, because their paths must be short.
 
-Pure: nothing here looks at the machine it runs on. The environment is an argument.
+This module does no I/O; the environment is passed in.
 """
 
 import re
@@ -27,8 +27,11 @@ from edge.errors import LabError, LabMissing
 DEFAULT_NAME = "lab"
 DEFAULT_SUBNET = "10.90.0.0/24"
 POOLS = ("10.90.0.0/16", "172.30.0.0/16", "192.168.0.0/16", "198.18.0.0/15")
-"""Where a free network is looked for. The last one is for tests of networks: companies
-that route all others leave it alone."""
+"""Where to look for a free subnet.
+
+The last range is reserved for network benchmarks, so it is free even in companies that
+route all the others.
+"""
 DEFAULT_SITE = "lab"
 DEFAULT_NODES = 3
 HUB = "hub"
@@ -36,22 +39,22 @@ BROKER = "broker"
 DATABASE = "db"
 LAN = "lan"
 REGISTRY_PORT = 5000
-RUN = Path("/run/tutti")  # not configurable: a Unix socket's path ends at 108 bytes
+RUN = Path("/run/tutti")  # fixed, because a Unix socket path has at most 108 bytes
 
 PREFIX_LENGTH = 24
 HOST_OCTET = 1
 HUB_OCTET = 2
 BROKER_OCTET = 3
-SWITCH_OCTET = 4  # only while there are guests: their DHCP comes from it
+SWITCH_OCTET = 4  # used only with guests, as the DHCP server's address
 SERVERS = {"hub2": 5, "hub3": 6, DATABASE: 7, "broker2": 8}
-"""Machines that a lab has on request, with their octets."""
+"""Machines that a lab has only on request, with their last address octet."""
 MOST_HUBS = 3
 FIRST_NODE_OCTET = 11
 FIRST_GUEST_OCTET = 231
 LAST_OCTET = 254  # .255 is the broadcast address
 MOST_NODES = FIRST_GUEST_OCTET - FIRST_NODE_OCTET
 MOST_GUESTS = LAST_OCTET - FIRST_GUEST_OCTET + 1
-# 15 is the kernel's longest interface name; the host's end is called <lab>-lan.
+# Interface names have at most 15 characters, and the host's is called <lab>-lan.
 NAME = re.compile(r"[a-z][a-z0-9]{0,10}")
 RESERVED_NAMES = frozenset({"netns", "cni"})  # Podman's own namespaces: netns-<uuid>
 DELAY = re.compile(r"(?P<least>\d{1,6})(ms)?(-(?P<most>\d{1,6})ms)?")
@@ -62,7 +65,7 @@ NODE_NAME = re.compile(r"n[1-9][0-9]{0,2}")
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Place:
-    """A node before it has an address: its name and its site."""
+    """The name and site of a lab node, before it has an address."""
 
     name: str
     site: str
@@ -70,10 +73,10 @@ class Place:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Machine:
-    """One machine of a lab and every name that follows from it.
+    """One machine of a lab, with its addresses and paths.
 
-    ``site`` is empty for the hub and the broker. ``port`` is the machine's end in the
-    switch; inside its namespace the machine sees ``eth0``.
+    ``site`` is empty for servers such as the hub. Inside the machine's namespace, its
+    network interface is ``eth0``.
     """
 
     name: str
@@ -86,7 +89,7 @@ class Machine:
 
     @property
     def port(self) -> str:
-        """The interface on the switch's side of the machine's cable."""
+        """The name of the switch's end of the machine's veth pair."""
         return self.name
 
     @property
@@ -101,12 +104,12 @@ class Machine:
 
     @property
     def state(self) -> Path:
-        """The folder on the machine's disk that is free for what runs on it."""
+        """The folder on the machine's disk where its program keeps state."""
         return self.folder / "state"
 
     @property
     def etc(self) -> Path:
-        """Podman's configuration, and the home folder it looks for more in."""
+        """Podman's configuration folder, which is also its home directory."""
         return self.folder / "etc"
 
     @property
@@ -136,44 +139,44 @@ class Machine:
 
     @property
     def socket(self) -> Path:
-        """Where Podman's API answers."""
+        """The socket of Podman's API."""
         return self.run / "podman.sock"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LabLayout:
-    """One lab: build it with `plan`, which checks the parts."""
+    """The names, addresses and paths of a lab. Create it with `plan_lab`."""
 
     name: str
     subnet: IPv4Network
     places: tuple[Place, ...]
     home: Path
     servers: tuple[str, ...] = ()
-    """Which of `SERVERS` it has."""
+    """The `OPTIONAL_SERVERS` that this lab has."""
 
     @property
     def folder(self) -> Path:
-        """What survives a reboot of the host: record, disks, registry, logs."""
+        """The persistent folder: the lab's record, disks, registry and logs."""
         return self.home / self.name
 
     @property
     def run(self) -> Path:
-        """What does not: sockets and the machines' memory."""
+        """The volatile folder: sockets and each machine's tmpfs."""
         return RUN / self.name
 
     @property
     def record(self) -> Path:
-        """The file that says what the lab is."""
+        """The file that stores the lab's definition."""
         return self.folder / "lab.json"
 
     @property
     def processes(self) -> Path:
-        """One small file for each process the lab started."""
+        """The folder with one PID record for each process that the lab started."""
         return self.folder / "processes"
 
     @property
     def logs(self) -> Path:
-        """What the lab's processes printed."""
+        """The folder with the output of the lab's processes."""
         return self.folder / "logs"
 
     @property
@@ -183,12 +186,12 @@ class LabLayout:
 
     @property
     def lan(self) -> str:
-        """The switch's namespace, and the host's interface into it."""
+        """The name of the switch's namespace, and of the host's interface to it."""
         return f"{self.name}-{LAN}"
 
     @property
     def host_address(self) -> str:
-        """The address of the host inside the lab, gateway of every machine."""
+        """The host's address in the lab, which is every machine's default gateway."""
         return str(self.subnet[HOST_OCTET])
 
     @property
@@ -198,17 +201,17 @@ class LabLayout:
 
     @property
     def registry(self) -> str:
-        """The registry as it stands in image references: ``10.90.0.1:5000``."""
+        """The registry as written in image references, such as ``10.90.0.1:5000``."""
         return f"{self.host_address}:{REGISTRY_PORT}"
 
     @property
     def hub(self) -> Machine:
-        """The machine meant for ``edge-hub``."""
+        """The machine that runs ``edge-hub``."""
         return self._machine(Place(name=HUB, site=""), HUB_OCTET)
 
     @property
     def broker(self) -> Machine:
-        """The machine meant for a broker of its own."""
+        """The machine that runs a separate MQTT broker."""
         return self._machine(Place(name=BROKER, site=""), BROKER_OCTET)
 
     @property
@@ -222,15 +225,17 @@ class LabLayout:
     @property
     def machines(self) -> tuple[Machine, ...]:
         """All machines: hub, broker, further servers, nodes."""
-        more = (self._machine(Place(name=e, site=""), SERVERS[e]) for e in self.servers)
-        return (self.hub, self.broker, *more, *self.nodes)
+        servers = (
+            self._machine(Place(name=e, site=""), SERVERS[e]) for e in self.servers
+        )
+        return (self.hub, self.broker, *servers, *self.nodes)
 
     def all_of(self, kind: str) -> tuple[Machine, ...]:
         """Return the hubs, the brokers, or the database if there is one."""
         return tuple(each for each in self.machines if each.name.startswith(kind))
 
     def host_of(self, kind: str) -> str:
-        """Return how hub or broker is reached: by a name where there are several."""
+        """Return the hub's or broker's address, or a host name if there are several."""
         first, *others = self.all_of(kind)
         return f"{kind}.{self.name}.tutti.test" if others else first.address
 
@@ -240,25 +245,27 @@ class LabLayout:
             if machine.name == name:
                 return machine
         known = ", ".join(machine.name for machine in self.machines)
-        raise LabMissing(f"cannot find {name} in lab {self.name}: it has {known}")
+        raise LabMissing(
+            f"cannot find {name} in lab {self.name}: its machines are {known}"
+        )
 
-    def _machine(self, place: Place, octet: int) -> Machine:
+    def _machine(self, spec: Place, octet: int) -> Machine:
         address = self.subnet[octet]
         return Machine(
-            name=place.name,
-            site=place.site,
+            name=spec.name,
+            site=spec.site,
             address=str(address),
             mac=mac_of(address),
-            namespace=f"{self.name}-{place.name}",
-            folder=self.folder / "machines" / place.name,
-            run=self.run / place.name,
+            namespace=f"{self.name}-{spec.name}",
+            folder=self.folder / "machines" / spec.name,
+            run=self.run / spec.name,
         )
 
 
 def mac_of(address: IPv4Address) -> str:
-    """Return the MAC a machine keeps over every boot.
+    """Derive a stable MAC address from an IP address.
 
-    02 marks a locally administered unicast address, the second byte is ours.
+    02 marks a locally administered unicast address; the second byte stands for Tutti.
     """
     return ":".join(f"{byte:02x}" for byte in (0x02, 0x54, *address.packed))
 
@@ -266,33 +273,33 @@ def mac_of(address: IPv4Address) -> str:
 def plan(
     name: str,
     subnet: str,
-    places: tuple[Place, ...],
+    nodes: tuple[Place, ...],
     home: Path,
     servers: tuple[str, ...] = (),
 ) -> LabLayout:
-    """Return the layout of a lab, or raise `LabError` saying what is not possible."""
+    """Validate a lab's definition and return its layout, or raise `LabError`."""
     check_name(name)
-    if not places:
+    if not nodes:
         raise LabError(f"cannot plan lab {name} without nodes: ask for at least one")
     return LabLayout(
-        name=name, subnet=_network(subnet), places=places, home=home, servers=servers
+        name=name, subnet=_network(subnet), places=nodes, home=home, servers=servers
     )
 
 
 def check_name(name: str) -> None:
-    """Raise `LabError` unless ``name`` may name a lab."""
+    """Raise `LabError` unless ``name`` is a valid lab name."""
     if not NAME.fullmatch(name) or name in RESERVED_NAMES:
         rule = "a letter, then at most 10 letters or digits, all lower-case"
         raise LabError(f"cannot name a lab {name!r}: use {rule}")
 
 
 def free_subnet(taken: Collection[IPv4Network]) -> str:
-    """Return the first network that is nobody's: the default one if it can be."""
+    """Return the first unused subnet, preferring the default one."""
     for pool in POOLS:
-        for found in IPv4Network(pool).subnets(new_prefix=PREFIX_LENGTH):
-            if not any(found.overlaps(other) for other in taken):
-                return str(found)
-    problem = "cannot find a free network for the lab: every private one has a route"
+        for subnet in IPv4Network(pool).subnets(new_prefix=PREFIX_LENGTH):
+            if not any(subnet.overlaps(other) for other in taken):
+                return str(subnet)
+    problem = "cannot find a free subnet for the lab: all private ranges are routed"
     raise LabError(problem)
 
 
@@ -311,33 +318,33 @@ def homes(environ: Mapping[str, str]) -> Path:
 
 
 def parse_places(count: int | None, sites: str | None) -> tuple[Place, ...]:
-    """Return the nodes that ``--nodes`` and ``--site a:3,b:2`` ask for.
+    """Parse ``--nodes`` and ``--site a:3,b:2``. If both are given, they must agree.
 
-    Nodes are numbered through all sites: ``n1`` … ``n5``. Given both, they must agree.
+    Nodes are numbered across all sites: ``n1`` … ``n5``.
     """
-    wanted = DEFAULT_NODES if count is None else count
-    sizes = _site_sizes(sites) if sites else {DEFAULT_SITE: wanted}
+    default_size = DEFAULT_NODES if count is None else count
+    sizes = _site_sizes(sites) if sites else {DEFAULT_SITE: default_size}
     total = sum(sizes.values())
     if count is not None and count != total:
-        problem = f"cannot make {count} nodes: --site {sites} adds up to {total}"
-        raise LabError(f"{problem}; leave one of the two out")
+        problem = f"cannot create {count} nodes: --site {sites} adds up to {total}"
+        raise LabError(f"{problem}; pass only --nodes or only --site")
     if not 1 <= total <= MOST_NODES:
-        raise LabError(f"cannot make {total} nodes: a lab has 1 to {MOST_NODES}")
-    homes_of = [site for site, size in sizes.items() for _ in range(size)]
+        raise LabError(f"cannot create {total} nodes: a lab has 1 to {MOST_NODES}")
+    node_sites = [site for site, size in sizes.items() for _ in range(size)]
     return tuple(
         Place(name=f"n{number}", site=site)
-        for number, site in enumerate(homes_of, start=1)
+        for number, site in enumerate(node_sites, start=1)
     )
 
 
 def parse_servers(
     hubs: int, database: str | None, broker: str | None
 ) -> tuple[str, ...]:
-    """Return the machines that ``--hubs``, ``--database`` and ``--broker`` ask for."""
+    """Return the extra servers for ``--hubs``, ``--database`` and ``--broker``."""
     if not 1 <= hubs <= MOST_HUBS:
-        raise LabError(f"cannot make {hubs} hubs: a lab has 1 to {MOST_HUBS}")
+        raise LabError(f"cannot create {hubs} hubs: a lab has 1 to {MOST_HUBS}")
     if hubs > 1 and database == "sqlite":
-        raise LabError("cannot share SQLite among hubs: say --database postgresql")
+        raise LabError("cannot share SQLite among hubs: use --database postgresql")
     return (
         *(f"{HUB}{number}" for number in range(2, hubs + 1)),
         *([DATABASE] if hubs > 1 or database == "postgresql" else ()),
@@ -346,32 +353,32 @@ def parse_servers(
 
 
 def parse_percent(text: str) -> float:
-    """Return the share that ``20%`` or ``20`` says, in percent from 0 to 100."""
+    """Parse ``20%`` or ``20`` into a percentage from 0 to 100."""
     try:
         percent = float(text.removesuffix("%"))
     except ValueError:
         percent = -1.0
     if not 0 <= percent <= 100:  # noqa: PLR2004 - per cent
-        raise LabError(f"cannot lose {text!r} of the packets: say 0% to 100%")
+        raise LabError(f"cannot use {text!r} as packet loss: use 0% to 100%")
     return percent
 
 
 def parse_delay(text: str) -> tuple[float, float]:
-    """Return the seconds, least and most, that ``50ms-250ms`` or ``100ms`` says."""
-    found = DELAY.fullmatch(text)
-    if found is None:
-        raise LabError(f"cannot delay by {text!r}: say 100ms, 50ms-250ms, or 0")
-    least = float(found["least"]) / MILLISECONDS
-    most = float(found["most"] or found["least"]) / MILLISECONDS
+    """Parse ``50ms-250ms`` or ``100ms`` into minimum and maximum seconds."""
+    parts = DELAY.fullmatch(text)
+    if parts is None:
+        raise LabError(f"cannot delay by {text!r}: use 100ms, 50ms-250ms, or 0")
+    least = float(parts["least"]) / MILLISECONDS
+    most = float(parts["most"] or parts["least"]) / MILLISECONDS
     if most < least or most > LONGEST_DELAY:
-        span = f"at most {LONGEST_DELAY:g} s, the smaller first"
-        raise LabError(f"cannot delay by {text!r}: say {span}")
+        span = f"at most {LONGEST_DELAY:g} s, with the smaller value first"
+        raise LabError(f"cannot delay by {text!r}: use {span}")
     return least, most
 
 
-def parse_groups(words: Sequence[str]) -> tuple[tuple[str, ...], ...]:
-    """Return the groups that ``n1,n2 n3`` or ``n1,n2 | n3`` says."""
-    groups = " ".join(words).replace("|", " ").split()
+def parse_groups(args: Sequence[str]) -> tuple[tuple[str, ...], ...]:
+    """Parse ``n1,n2 n3`` or ``n1,n2 | n3`` into groups of machine names."""
+    groups = " ".join(args).replace("|", " ").split()
     return tuple(tuple(filter(None, group.split(","))) for group in groups)
 
 

@@ -1,14 +1,14 @@
-"""One Podman for each machine, set up by files of the lab's own, never in /etc.
+"""A separate Podman for each lab machine, configured without touching /etc.
 
-What a store needs to be a machine of its own, and to come back after power loss:
+To be independent and to recover from a power loss, each machine has:
 
-- its own root, runroot, tmpdir, network definitions and file locks;
-- its own OCI runtime root, through a two-line script: conmon's clean-up passes no
-  ``--runtime-flag`` on, would look in the shared root, and the crashed container
-  could never be started again;
-- its own home folder, so that nothing of the person at the keyboard (registry
-  passwords, policies) reaches a machine;
-- cgroupfs and files instead of systemd and journald, which a lab does not have.
+* its own root, runroot, tmpdir, network definitions and file locks;
+* its own OCI runtime root, set by a two-line wrapper script. conmon's clean-up does not
+  pass on ``--runtime-flag``, so it would use the shared root, and a crashed container
+  could never restart;
+* its own home directory, so that the user's registry passwords and policies do not leak
+  in;
+* cgroupfs and log files, because a lab has no systemd or journald.
 """
 
 import json
@@ -26,16 +26,16 @@ CGROUPS = Path("/sys/fs/cgroup")
 # Where the host's own hard limits are low, Podman's default of a million is refused.
 ULIMITS = ("nofile=1024:1024", "nproc=4096:4096")
 ACCEPT_ANY_IMAGE = {"default": [{"type": "insecureAcceptAnything"}]}
-SERVICE_FOR = 5  # seconds the API stays after the last request, as systemd's unit does
+SERVICE_FOR = 5  # seconds, as in Podman's systemd unit
 CONTAINER_ID_LENGTH = 64
 OVERLAY = "overlay"
 VFS = "vfs"
 
 
 def prepare(lab: LabLayout, machine: Machine) -> None:
-    """Write the machine's Podman configuration; its store is made on first use."""
+    """Write a machine's Podman configuration. Podman creates its store on first use."""
     runtime = runtime_program()
-    driver = _driver(lab)
+    driver = _storage_driver(lab)
     script = f'#!/bin/sh\nexec {runtime} --root {machine.run / "oci"} "$@"\n'
     files.write(machine.runtime, script.encode(), mode=SCRIPT)
     files.write(_config(machine), _containers_conf(machine, runtime.name).encode())
@@ -47,16 +47,16 @@ def prepare(lab: LabLayout, machine: Machine) -> None:
 
 
 def hooks(machine: Machine) -> Path:
-    """Return where this Podman looks for programs to call before a start."""
+    """Return the machine's OCI hooks directory."""
     return machine.etc / "hooks.d"
 
 
 def command(machine: Machine) -> tuple[str, ...]:
-    """Return the command line that runs Podman on ``machine``, up to its verb.
+    """Return the command line for Podman on ``machine``, without a subcommand.
 
     It works from anywhere on the host, as root, with any environment.
     """
-    # nsenter and not `ip netns exec`: that one remounts /sys and hides the cgroups.
+    # Not `ip netns exec`, which remounts /sys and hides the cgroups.
     return (
         "nsenter",
         f"--net={machine.namespace_path}",
@@ -68,7 +68,7 @@ def command(machine: Machine) -> tuple[str, ...]:
 
 
 def program(machine: Machine) -> tuple[str, ...]:
-    """Return Podman's own part of `command`: it needs `environment`, and nsenter."""
+    """Return Podman's own arguments, which still need `environment` and nsenter."""
     return (
         "podman",
         f"--root={machine.store}",
@@ -78,7 +78,7 @@ def program(machine: Machine) -> tuple[str, ...]:
 
 
 def environment(machine: Machine) -> dict[str, str]:
-    """Return the environment that makes Podman the machine's own."""
+    """Return the environment that points Podman at the machine's configuration."""
     return {
         "PATH": programs.PATH,
         "HOME": str(machine.etc),
@@ -90,7 +90,7 @@ def environment(machine: Machine) -> dict[str, str]:
 
 def containers(machine: Machine) -> frozenset[str]:
     """Return the full ids of all containers in the store, running or not."""
-    # Folder names, not the index beside them: this has to work on a broken store.
+    # Use the folder names, not Podman's index, so that this works on a broken store.
     return frozenset(
         folder.name
         for folder in machine.store.glob("*-containers/*")
@@ -99,19 +99,19 @@ def containers(machine: Machine) -> frozenset[str]:
 
 
 def runtime_program() -> Path:
-    """Return crun where cgroups are version 2 only, runc otherwise.
+    """Return the path of crun on a pure cgroup v2 host, and of runc otherwise.
 
-    Where version 1 controllers are mounted beside a bare version 2, crun refuses.
+    crun refuses to run if v1 controllers are mounted next to an empty v2 hierarchy.
     """
     unified = (CGROUPS / "cgroup.controllers").exists()
     for name in ("crun", "runc") if unified else ("runc",):
-        if found := programs.find(name):
-            return Path(found)
+        if path := programs.find(name):
+            return Path(path)
     raise LabError("cannot run containers here: install runc (apt-get install runc)")
 
 
-def _driver(lab: LabLayout) -> str:
-    """Return overlay where the lab's file system can carry it, else vfs."""
+def _storage_driver(lab: LabLayout) -> str:
+    """Return overlay if the lab's file system supports it, and vfs otherwise."""
     lab.folder.mkdir(parents=True, exist_ok=True)
     with tempfile.TemporaryDirectory(dir=lab.folder, prefix=".overlay.") as folder:
         for part in ("lower", "upper", "work", "merged"):
@@ -140,7 +140,7 @@ def _registries(machine: Machine) -> Path:
 
 
 def _containers_conf(machine: Machine, runtime: str) -> str:
-    # JSON's strings and arrays of strings are TOML's as well.
+    # JSON strings and arrays of strings are also valid TOML.
     return f"""\
 [containers]
 default_ulimits = {json.dumps(ULIMITS)}

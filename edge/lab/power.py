@@ -1,12 +1,12 @@
-"""What a machine loses with its power, and what it finds when power is back.
+"""Simulate powering a lab machine on and off.
 
-Lost: its link (first, so that no peer gets a polite refusal), every process in its
-namespace and in its containers, everything mounted under its folders, its memory
-(``run``), its namespace with those of its containers, its cgroups. Kept: the disk
-(``folder``), as the page cache has it; what was not fsynced is tested elsewhere, on a
-copied file system image.
+A power loss removes, in this order: the link (first, so that no peer gets a connection
+reset), all processes in the machine's namespace and containers, its containers'
+namespaces, all its mounts, its tmpfs (``run``), its cgroups and its own namespace. The
+disk (``folder``) is kept, including the page cache. Losing data that was not fsynced is
+tested elsewhere, on a copied file system image.
 
-`cut_off` may be repeated after a crash anywhere in it: it looks at what is there.
+`power_off` can be repeated after a crash at any point, as it checks what exists.
 """
 
 import os
@@ -27,12 +27,12 @@ MEMORY = "size=64m,mode=0700"  # a device's /run: runroot, sockets, opened secre
 MOUNTS = Path("/proc/self/mountinfo")
 MOUNT_POINT = 4  # proc(5): the fifth field, with spaces and such as \\ooo
 OCTAL = re.compile(rb"\\([0-7]{3})")
-CGROUP_FREE_WITHIN = 2.0  # a cgroup stays busy for the moment its last task exits
+CGROUP_FREE_WITHIN = 2.0  # a cgroup stays busy briefly after its last task exits
 CGROUP_LOOK_EVERY = 0.01
 
 
 def turn_on(lab: LabLayout, machine: Machine) -> None:
-    """Give the machine its memory, its namespace and its cable."""
+    """Create a machine's tmpfs, network namespace and link."""
     machine.run.mkdir(mode=0o700, parents=True, exist_ok=True)
     machine.state.mkdir(mode=0o700, parents=True, exist_ok=True)
     target = str(machine.run)
@@ -43,27 +43,27 @@ def turn_on(lab: LabLayout, machine: Machine) -> None:
 
 
 def cut_off(lab: LabLayout, machine: Machine) -> None:
-    """Take the power away; a machine that has none is cleaned up the same way."""
+    """Cut a machine's power, or clean up after one that is already off."""
     path = machine.namespace_path
-    with _held(path) as network:
+    with _pin_namespace(path) as network:
         _clear(lab, machine)
-        if network is not None:  # who was on the way in when the others were killed
+        if network is not None:  # processes that were entering during the first kill
             enters = processes.is_entering(path, network)
             inside = processes.is_inside(network)
             processes.kill_every(lambda pid: enters(pid) or inside(pid))
 
 
 @contextmanager
-def _held(path: Path) -> Iterator[Network | None]:
-    """Give a namespace, None where it is gone; nobody else gets its number then."""
+def _pin_namespace(path: Path) -> Iterator[Network | None]:
+    """Yield a namespace's ID, or None, and keep the ID from being reused."""
     try:
         descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
     except OSError:
         yield None
         return
     try:
-        found = os.fstat(descriptor)
-        yield found.st_dev, found.st_ino
+        stat = os.fstat(descriptor)
+        yield stat.st_dev, stat.st_ino
     finally:
         os.close(descriptor)
 
@@ -83,13 +83,13 @@ def _clear(lab: LabLayout, machine: Machine) -> None:
 
 def unmount(*below: Path) -> None:
     """Unmount everything at or under these folders."""
-    # Lazily: a stuck mount must not keep the machine from going; detached, it is gone.
-    while found := mounts(*below):
-        programs.call("umount", "--lazy", *found)
+    # Unmount lazily, so that a stuck mount cannot block the power loss.
+    while points := mounts(*below):
+        programs.call("umount", "--lazy", *points)
 
 
 def mounts(*below: Path) -> list[str]:
-    """Return what is mounted at or under these folders, the newest first."""
+    """Return the mount points at or under these folders, newest first."""
     points = [line.split(b" ")[MOUNT_POINT] for line in _mount_lines()]
     paths = [os.fsdecode(OCTAL.sub(_byte, point)) for point in points]
     return [path for path in reversed(paths) if _is_below(path, below)]
@@ -98,21 +98,21 @@ def mounts(*below: Path) -> list[str]:
 def _kill(machine: Machine, containers: frozenset[str]) -> frozenset[str]:
     """Kill the machine's processes; return the names of its containers' namespaces.
 
-    Its own processes die before its containers: conmon would see its container end
-    and write that down, which no power cut does.
+    The machine's own processes are killed first. Otherwise conmon would record its
+    container's exit, which cannot happen in a real power loss.
     """
     namespaces = frozenset[str]()
-    its_own = processes.network_at(machine.namespace_path)
-    if its_own is not None:
-        if its_own == processes.network_at(cables.HOST_NETWORK):
+    network = processes.network_at(machine.namespace_path)
+    if network is not None:
+        if network == processes.network_at(cables.HOST_NETWORK):
             path = machine.namespace_path
             raise LabError(f"cannot kill {machine.name}: {path} is the host's network")
-        own = processes.is_inside(its_own)
-        processes.freeze(own)
-        held = processes.networks_of(own)
-        namespaces = cables.named_after_containers(held)
+        in_machine = processes.is_inside(network)
+        processes.freeze(in_machine)
+        networks = processes.networks_of(in_machine)
+        namespaces = cables.named_after_containers(networks)
         namespaces |= cables.container_namespaces(machine)
-        processes.kill_every(own)
+        processes.kill_every(in_machine)
     if containers:
         processes.kill_every(processes.is_of(containers))
     return namespaces
@@ -133,27 +133,29 @@ def _is_below(path: str, folders: tuple[Path, ...]) -> bool:
 def _remove_cgroups(containers: frozenset[str]) -> None:
     """Remove the cgroups named after these containers in every hierarchy."""
     deadline = time.monotonic() + CGROUP_FREE_WITHIN
-    while left := [path for path in _cgroups(containers) if not _removed(path)]:
+    while remaining := [path for path in _cgroups(containers) if not _try_remove(path)]:
         if time.monotonic() > deadline:
-            raise LabError(f"cannot remove cgroup {left[0]}: a process is still in it")
+            raise LabError(
+                f"cannot remove cgroup {remaining[0]}: a process is still in it"
+            )
         time.sleep(CGROUP_LOOK_EVERY)
 
 
 def _cgroups(containers: frozenset[str]) -> list[Path]:
-    """Return them and all below them, children first."""
+    """Return the containers' cgroups and their descendants, children first."""
     if not containers:
         return []
     walk = os.walk(podman.CGROUPS, topdown=False)
     folders = (path for path, _, _ in walk)
-    return [Path(path) for path in folders if _names_one(path, containers)]
+    return [Path(path) for path in folders if _belongs_to(path, containers)]
 
 
-def _names_one(path: str, containers: frozenset[str]) -> bool:
-    found = processes.CONTAINER_CGROUP.findall(path)
-    return not containers.isdisjoint(found)
+def _belongs_to(path: str, containers: frozenset[str]) -> bool:
+    ids = processes.CONTAINER_CGROUP.findall(path)
+    return not containers.isdisjoint(ids)
 
 
-def _removed(path: Path) -> bool:
+def _try_remove(path: Path) -> bool:
     try:
         path.rmdir()
     except FileNotFoundError:

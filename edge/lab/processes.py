@@ -1,7 +1,7 @@
-"""Processes of a lab: started detached, written down, ended exactly.
+"""Start detached lab processes, record them in files, and stop exactly those.
 
-A process is known by its number, its start time and the host's boot, so a number
-that was given away again is never mistaken for it. Ending waits on a pidfd.
+A process is identified by its PID, its start time and the host's boot ID, so a reused
+PID is never mistaken for it. Stopping waits on a pidfd.
 """
 
 import os
@@ -22,11 +22,11 @@ from edge.lab import programs
 
 RECORD_MAX = 4096
 PROC = Path("/proc")
-# The shell opens the log, says its number, then becomes the program: the number stays
-# the same. A log that cannot be opened ends it before it has said anything, so there
-# is no moment in which it is taken for the program. $0 is the log. setsid --fork hands
-# it to init, so no command of ours must stay for it.
-# A shell has its background jobs ignore Ctrl-C, which would reach into containers.
+# The shell opens the log ($0), prints its PID, then execs the program, which keeps that
+# PID. If the log cannot be opened, the shell exits before printing, so it is never
+# mistaken for the program. setsid --fork reparents it to init, so no command has to
+# wait for it. --default-signal undoes the shell's ignoring of Ctrl-C in background
+# jobs, which containers would inherit.
 LAUNCHER = (
     'exec 3>&1 </dev/null >>"$0" 2>&1; echo $$ >&3; exec env --default-signal "$@" 3>&-'
 )
@@ -35,13 +35,13 @@ CONTAINER_CGROUP = re.compile(r"libpod-([0-9a-f]{64})")
 KILL_WITHIN = 5.0  # a killed process is gone in milliseconds unless a disk hangs
 GONE_WITHIN = 1.0
 
-# A network namespace: device and inode of its file, as namespaces(7) tells them apart.
+# Identifies a network namespace by the device and inode of its file (namespaces(7)).
 Network = tuple[int, int]
 Belongs = Callable[[int], bool]
 
 
 class Process(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """One process: ``started`` is in clock ticks since the boot ``boot``."""
+    """Identifies a process. ``started`` is in clock ticks since the boot ``boot``."""
 
     pid: int
     started: int
@@ -57,28 +57,29 @@ def start(
 ) -> Process:
     """Start a detached process, in a network namespace if one is given.
 
-    ``environ`` is the whole environment, but for PATH; output is appended to ``log``.
+    ``environ`` is its complete environment, apart from PATH. Its output is appended to
+    ``log``.
 
     Raises:
-        LabError: it could not be started, or ended at once.
+        LabError: it could not be started, or exited immediately.
     """
     inside = ("nsenter", f"--net={namespace}") if namespace else ()
     launch = ("setsid", "--fork", "sh", "-c", LAUNCHER, str(log), *inside, *argv)
     log.parent.mkdir(parents=True, exist_ok=True)
-    said = _launch(launch, {"PATH": programs.PATH, **environ})
-    process = identify(int(said)) if said.strip().isdigit() else None
+    output = _launch(launch, {"PATH": programs.PATH, **environ})
+    process = identify(int(output)) if output.strip().isdigit() else None
     if process is None:
         raise LabError(f"cannot start {' '.join(argv)}: see {log}")
     return process
 
 
 def identify(pid: int) -> Process | None:
-    """Return what tells the process from later ones, None when it is gone."""
+    """Return the record for a PID, or None if the process has exited."""
     try:
         stat = (PROC / str(pid) / "stat").read_text()
     except (FileNotFoundError, ProcessLookupError):
         return None
-    # The name in brackets may hold anything: count fields after its end (proc(5)).
+    # The name in parentheses may contain anything, so count fields after it (proc(5)).
     state, *fields = stat.rpartition(")")[2].split()
     if state == "Z":
         return None
@@ -87,7 +88,7 @@ def identify(pid: int) -> Process | None:
 
 
 def state(pid: int) -> str:
-    """Return the state of a process in one letter (proc(5)), "" when it is gone."""
+    """Return a process's state letter (proc(5)), or "" if it has exited."""
     try:
         stat = (PROC / str(pid) / "stat").read_text()
     except (FileNotFoundError, ProcessLookupError):
@@ -101,126 +102,131 @@ def is_alive(process: Process) -> bool:
 
 
 def record(path: Path, process: Process) -> None:
-    """Write the process down, for another command to find."""
+    """Save a process record, so that a later command can find the process."""
     files.write(path, msgspec.json.encode(process))
 
 
 def recall(path: Path) -> Process | None:
-    """Return the living process written down in ``path``, None where there is none.
+    """Return the process recorded in ``path`` if it is still running, else None.
 
-    A damaged record counts as none: what it named is found by its namespace.
+    A damaged record counts as none; such a process is found by its namespace instead.
     """
     try:
         content = files.read(path, at_most=RECORD_MAX)
-        known = msgspec.json.decode(content, type=Process) if content else None
+        process = msgspec.json.decode(content, type=Process) if content else None
     except (StoreError, msgspec.MsgspecError):
         return None
-    return known if known and is_alive(known) else None
+    return process if process and is_alive(process) else None
 
 
 def end(process: Process, *, within: float) -> None:
-    """Ask the process to end; kill it when it has not after ``within`` seconds."""
+    """Send SIGTERM, and SIGKILL if the process still runs after ``within`` seconds."""
     try:
         descriptor = os.pidfd_open(process.pid)
     except ProcessLookupError:
         return
     try:
-        if is_alive(process) and not _ends(descriptor, signal.SIGTERM, within):
-            _ends(descriptor, signal.SIGKILL, KILL_WITHIN)
+        if is_alive(process) and not _signal_and_wait(
+            descriptor, signal.SIGTERM, within
+        ):
+            _signal_and_wait(descriptor, signal.SIGKILL, KILL_WITHIN)
     finally:
         os.close(descriptor)
 
 
-def kill_every(belongs: Belongs, *, within: float = KILL_WITHIN) -> None:
-    """SIGKILL every process that belongs, and those they start meanwhile.
+def kill_every(matches: Belongs, *, within: float = KILL_WITHIN) -> None:
+    """SIGKILL all matching processes, including those they start meanwhile.
 
-    Returns when a look through all processes finds none but zombies, which init may
-    leave lying for seconds and which still stand in their cgroup. Also after
-    ``within`` seconds if somebody outside starts new ones again and again: close
-    their way in, then call it once more.
+    Returns when only zombies are left, which init may take seconds to reap and which
+    stay in their cgroup. It also returns after ``within`` seconds if something outside
+    keeps starting new processes; stop that, then call it again.
 
     Raises:
-        LabError: one cannot be killed (it hangs in the kernel).
+        LabError: a process cannot be killed, because it hangs in the kernel.
     """
-    seen: dict[int, float] = {}
+    first_seen: dict[int, float] = {}
     deadline = time.monotonic() + within
-    while found := [pid for pid in _all() if belongs(pid) and identify(pid)]:
+    while pids := [pid for pid in _all_pids() if matches(pid) and identify(pid)]:
         now = time.monotonic()
-        seen = {pid: seen.get(pid, now) for pid in found}
+        first_seen = {pid: first_seen.get(pid, now) for pid in pids}
         if now > deadline:
-            old = [pid for pid, since in seen.items() if now - since > within / 2]
-            if old:
-                raise LabError(f"cannot kill processes {old}: they hang in the kernel")
+            stuck = [
+                pid for pid, since in first_seen.items() if now - since > within / 2
+            ]
+            if stuck:
+                raise LabError(
+                    f"cannot kill processes {stuck}: they hang in the kernel"
+                )
             return
-        _kill(found, belongs)
+        _kill(pids, matches)
 
 
-def freeze(belongs: Belongs) -> None:
-    """Stop every process that belongs: what it holds can be looked at in peace."""
-    for pid in _all():
-        descriptor = _open(pid) if belongs(pid) else None
+def freeze(matches: Belongs) -> None:
+    """SIGSTOP all matching processes, so that they can be inspected."""
+    for pid in _all_pids():
+        descriptor = _open(pid) if matches(pid) else None
         if descriptor is not None:
-            if belongs(pid):
+            if matches(pid):
                 _send(descriptor, signal.SIGSTOP)
             os.close(descriptor)
 
 
-def networks_of(belongs: Belongs) -> frozenset[Network]:
-    """Return the network namespaces these processes hold or work in.
+def networks_of(matches: Belongs) -> frozenset[Network]:
+    """Return the network namespaces that the matching processes use or hold open.
 
-    One is held by a thread or by an open file long before anything else shows it.
+    A thread or an open file can hold a namespace long before it is visible elsewhere.
     """
-    found = (_networks(pid) for pid in _all() if belongs(pid))
-    return frozenset[Network]().union(*found)
+    per_process = (_networks(pid) for pid in _all_pids() if matches(pid))
+    return frozenset[Network]().union(*per_process)
 
 
 def is_inside(network: Network) -> Belongs:
-    """Select the processes whose network namespace is this one."""
+    """Return a filter for the processes in this network namespace."""
     return lambda pid: network_at(PROC / str(pid) / "ns" / "net") == network
 
 
 def is_entering(path: Path, network: Network) -> Belongs:
-    """Select each `nsenter` that opened this network namespace and is not inside yet.
+    """Return a filter for each `nsenter` that has opened this network namespace.
 
-    Ask this before `is_inside`, which then finds whoever got in between.
+    Apply it before `in_namespace`, which then finds any that entered in between.
     """
     named = mentions(f"--net={path}")
     return lambda pid: named(pid) and network in _networks(pid)
 
 
 def is_of(containers: frozenset[str]) -> Belongs:
-    """Select the processes in the cgroups of these containers (full ids)."""
+    """Return a filter for the processes in these containers' cgroups (full IDs)."""
     return lambda pid: not containers.isdisjoint(_containers_of(pid))
 
 
-def mentions(*words: str) -> Belongs:
-    """Select the processes that have all these words on their command line.
+def mentions(*args: str) -> Belongs:
+    """Return a filter for the processes that have all of these arguments.
 
-    For the lab's own two, which are told the lab's folder.
+    It finds the lab's registry and socket service, whose arguments name the lab.
     """
-    wanted = set(words)
-    return lambda pid: wanted.issubset(command_line(pid))
+    required = set(args)
+    return lambda pid: required.issubset(command_line(pid))
 
 
 def command_line(pid: int) -> list[str]:
-    """Return the words a process was started with, none when it is gone."""
+    """Return a process's arguments, or an empty list if it has exited."""
     try:
         line = (PROC / str(pid) / "cmdline").read_bytes()
     except OSError:
         return []
-    return [os.fsdecode(word) for word in line.rstrip(b"\0").split(b"\0")]
+    return [os.fsdecode(arg) for arg in line.rstrip(b"\0").split(b"\0")]
 
 
 def network_at(path: Path) -> Network | None:
-    """Return which network namespace ``path`` leads to, None where it is gone.
+    """Return the ID of the network namespace at ``path``, or None if it is gone.
 
-    For any other file it returns something that equals no namespace.
+    For any other file, the result equals no namespace's ID.
     """
     try:
-        found = path.stat()
+        stat = path.stat()
     except OSError:
         return None
-    return found.st_dev, found.st_ino
+    return stat.st_dev, stat.st_ino
 
 
 def _launch(argv: Sequence[str], environ: Mapping[str, str]) -> str:
@@ -238,11 +244,11 @@ def _launch(argv: Sequence[str], environ: Mapping[str, str]) -> str:
         raise LabError(f"cannot start {' '.join(argv)}: {error}") from error
 
 
-def _all() -> list[int]:
+def _all_pids() -> list[int]:
     return [int(entry.name) for entry in PROC.iterdir() if entry.name.isdigit()]
 
 
-def _kill(pids: Iterable[int], belongs: Belongs) -> None:
+def _kill(pids: Iterable[int], matches: Belongs) -> None:
     with ExitStack() as opened:
         descriptors = []
         for pid in pids:
@@ -251,8 +257,8 @@ def _kill(pids: Iterable[int], belongs: Belongs) -> None:
                 opened.callback(os.close, descriptor)
                 descriptors.append((pid, descriptor))
         for pid, descriptor in descriptors:
-            # Asked again now that the descriptor pins it: the number may be another's.
-            if belongs(pid):
+            # Check again now that the pidfd pins it: the PID may have been reused.
+            if matches(pid):
                 _send(descriptor, signal.SIGKILL)
         for _, descriptor in descriptors:
             _wait(descriptor, GONE_WITHIN)
@@ -262,7 +268,7 @@ def _networks(pid: int) -> frozenset[Network]:
     handles = (
         path for pattern in NETWORK_HANDLES for path in (PROC / str(pid)).glob(pattern)
     )
-    return frozenset(found for path in handles if (found := network_at(path)))
+    return frozenset(netns for path in handles if (netns := network_at(path)))
 
 
 def _containers_of(pid: int) -> set[str]:
@@ -287,7 +293,7 @@ def _send(descriptor: int, number: signal.Signals) -> None:
         return
 
 
-def _ends(descriptor: int, number: signal.Signals, within: float) -> bool:
+def _signal_and_wait(descriptor: int, number: signal.Signals, within: float) -> bool:
     _send(descriptor, number)
     return _wait(descriptor, within)
 

@@ -1,4 +1,4 @@
-"""Run the programs a lab is made with, and turn their failures into `LabError`."""
+"""Run the system tools that a lab needs, and turn their failures into `LabError`."""
 
 import os
 import shutil
@@ -8,9 +8,9 @@ from collections.abc import Sequence
 from edge.errors import LabError
 from edge.install import machine, packages, programs
 
-# Namespaces, mounts and small files: anything slower than this hangs.
+# Seconds. These commands are quick, so one that takes longer is hung.
 TIMEOUT = 30.0
-# A device's environment: nothing of the person who started the lab reaches it.
+# A device's PATH, independent of the user who started the lab.
 PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 PACKAGES = {
     **packages.DEVICE,
@@ -24,17 +24,17 @@ PACKAGES = {
     "tar": ("tar",),
     "util-linux": ("nsenter",),
 }
-"""Debian's packages that a lab needs: those of devices and hubs, and its own."""
+"""The Debian packages of devices and hubs, plus those of the lab itself."""
 
 
 def call(*argv: str, text: str | None = None, within: float = TIMEOUT) -> str:
-    """Return what the program prints; ``text`` is what it reads.
+    """Run a program with ``text`` as its input, and return its output.
 
     Raises:
-        LabError: the program is missing, failed or hung; it says what it said.
+        LabError: it is missing, failed or timed out; quotes its error output.
     """
     try:
-        done = subprocess.run(
+        result = subprocess.run(
             argv,
             input=text,
             stdin=subprocess.DEVNULL if text is None else None,
@@ -44,28 +44,28 @@ def call(*argv: str, text: str | None = None, within: float = TIMEOUT) -> str:
             check=True,
         )
     except subprocess.CalledProcessError as error:
-        said = error.stderr.strip() or f"exit code {error.returncode}"
-        raise LabError(f"cannot run {_shown(argv)}: {said}") from error
+        reason = error.stderr.strip() or f"exit code {error.returncode}"
+        raise LabError(f"cannot run {_format_command(argv)}: {reason}") from error
     except (OSError, subprocess.TimeoutExpired) as error:
-        raise LabError(f"cannot run {_shown(argv)}: {error}") from error
-    return done.stdout
+        raise LabError(f"cannot run {_format_command(argv)}: {error}") from error
+    return result.stdout
 
 
 def find(name: str) -> str | None:
-    """Return the full path of a program, None where it is not installed."""
+    """Return the full path of a program, or None if it is not installed."""
     return shutil.which(name, path=PATH)
 
 
 def check() -> None:
-    """Raise `LabError` unless a lab can be built here: root, and all that it runs."""
+    """Raise `LabError` unless this runs as root and all tools are installed."""
     if os.geteuid() != 0:
         raise LabError("cannot build a lab: it needs root; run the command with sudo")
-    if said := programs.lacking(*programs.EXTRAS):
-        raise LabError(f"cannot build a lab, it runs hubs and devices: {said}")
+    if advice := programs.lacking(*programs.EXTRAS):
+        raise LabError(f"cannot build a lab, which needs all extras: {advice}")
     if missing := machine.missing(PACKAGES):
         install = f"apt-get install --no-install-recommends {' '.join(missing)}"
         raise LabError(f"cannot build a lab: programs are missing; run {install}")
 
 
-def _shown(argv: Sequence[str]) -> str:
+def _format_command(argv: Sequence[str]) -> str:
     return " ".join(argv)

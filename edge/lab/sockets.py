@@ -1,12 +1,12 @@
-"""Listens on every machine's ``podman.sock`` and starts Podman when someone calls.
+"""Socket activation for Podman: start a machine's API service on the first request.
 
-One small process for a whole lab does what systemd's ``podman.socket`` does on a
-device: it owns the listening sockets, hands one to ``podman system service`` as
-descriptor 3 (LISTEN_FDS, LISTEN_PID), and listens again when the service has left.
-No Podman runs while nobody asks.
+One small process per lab does what systemd's ``podman.socket`` does on a device. It
+listens on every machine's ``podman.sock``, passes a socket to ``podman system service``
+as descriptor 3 (LISTEN_FDS, LISTEN_PID), and listens again when the service exits. So
+no Podman runs while a machine is idle.
 
-It keeps no state: SIGHUP, and every start, makes it look which machines have power
-and no socket yet. Run as ``python -m edge.lab.sockets NAME HOME``.
+The process keeps no state. At start and on SIGHUP, it adds a socket for each powered
+machine that lacks one. Run it as ``python -m edge.lab.sockets NAME HOME``.
 """
 
 import contextlib
@@ -27,17 +27,17 @@ from edge.lab.layout import LabLayout, Machine
 MODULE = "edge.lab.sockets"
 LISTEN_FD = 3  # sd_listen_fds(3): the first descriptor handed over
 BACKLOG = 128
-# After a service that failed at once: long enough not to burn a core.
+# Seconds before a failed service may start again, so that it cannot hog a core.
 RETRY_AFTER = 1.0
 READY_WITHIN = 10.0
 LOOK_EVERY = 0.005
 ENDS_WITHIN = 3.0
-# The shell tells Podman its own number and becomes nsenter, which becomes Podman.
+# The shell exports its PID, then execs nsenter, which execs Podman with that PID.
 LAUNCHER = 'export LISTEN_PID=$$; exec "$@"'
 
 
 def ensure(lab: LabLayout) -> None:
-    """Have a socket listening for every node that has power.
+    """Make sure that a socket is listening for every powered node.
 
     Raises:
         LabError: a socket did not appear; the message names the log.
@@ -57,7 +57,7 @@ def ensure(lab: LabLayout) -> None:
 
 
 def stop(lab: LabLayout) -> None:
-    """End the process, also one whose record was lost."""
+    """Stop the socket service, even if its process record was lost."""
     process = processes.recall(_record(lab))
     if process is not None:
         processes.end(process, within=ENDS_WITHIN)
@@ -67,7 +67,7 @@ def stop(lab: LabLayout) -> None:
 
 @dataclass(slots=True, kw_only=True)
 class Listener:
-    """One machine's socket; ``service`` is the pid Podman runs as, 0 for none."""
+    """One machine's socket. ``service`` is Podman's PID, or 0 if it is not running."""
 
     machine: Machine
     socket: socket.socket
@@ -78,7 +78,7 @@ class Listener:
 
 
 class Switchboard:
-    """The sockets of all machines, and the services behind them."""
+    """Listens on the sockets of all machines and starts Podman on demand."""
 
     def __init__(self, lab: LabLayout) -> None:
         self._lab = lab
@@ -86,27 +86,27 @@ class Switchboard:
         self._selector = selectors.DefaultSelector()
 
     def run(self, wakeup: socket.socket) -> None:
-        """Serve until SIGTERM; ``wakeup`` is where signals arrive as bytes."""
+        """Serve until SIGTERM. Signal numbers arrive as bytes on ``wakeup``."""
         self._selector.register(wakeup, selectors.EVENT_READ)
-        self._look()
+        self._sync_listeners()
         while True:
-            for key, _ in self._selector.select(self._patience()):
+            for key, _ in self._selector.select(self._timeout()):
                 if key.fileobj is not wakeup:
                     self._serve(key.data)
-                elif self._heed(wakeup.recv(64)):
+                elif self._handle_signals(wakeup.recv(64)):
                     return
             self._resume()
 
-    def _heed(self, signals: bytes) -> bool:
-        """Act on signals; return whether to end."""
+    def _handle_signals(self, signals: bytes) -> bool:
+        """Handle signals; return whether to exit."""
         if signal.SIGCHLD in signals:
             self._reap()
         if signal.SIGHUP in signals:
-            self._look()
+            self._sync_listeners()
         return signal.SIGTERM in signals
 
-    def _look(self) -> None:
-        """Drop the sockets that went with their machine's power, add those missing."""
+    def _sync_listeners(self) -> None:
+        """Drop the sockets of machines that lost power, and add missing ones."""
         for name, listener in list(self._listeners.items()):
             if _identity(listener.machine.socket) != listener.identity:
                 self._pause(listener)
@@ -116,17 +116,17 @@ class Switchboard:
             if machine.name not in self._listeners:
                 listener = _listen(machine)
                 self._listeners[machine.name] = listener
-                self._await(listener)
+                self._watch(listener)
 
     def _serve(self, listener: Listener) -> None:
         self._pause(listener)
         if _identity(listener.machine.socket) != listener.identity:
-            return  # its machine lost power; SIGHUP is on its way
+            return  # the machine lost power, and a SIGHUP will follow
         listener.service = _launch(self._lab, listener)
         listener.started = time.monotonic()
 
     def _reap(self) -> None:
-        while (ended := _next_ended()) is not None:
+        while (ended := _reap_child()) is not None:
             for listener in self._listeners.values():
                 if listener.service == ended:
                     listener.service = 0
@@ -137,9 +137,9 @@ class Switchboard:
         for listener in self._listeners.values():
             if listener.resume_at is not None and listener.resume_at <= now:
                 listener.resume_at = None
-                self._await(listener)
+                self._watch(listener)
 
-    def _patience(self) -> float | None:
+    def _timeout(self) -> float | None:
         """Return the seconds until the next paused socket may listen again."""
         waiting = [
             listener.resume_at
@@ -148,7 +148,7 @@ class Switchboard:
         ]
         return max(0.0, min(waiting) - time.monotonic()) if waiting else None
 
-    def _await(self, listener: Listener) -> None:
+    def _watch(self, listener: Listener) -> None:
         self._selector.register(listener.socket, selectors.EVENT_READ, listener)
 
     def _pause(self, listener: Listener) -> None:
@@ -161,10 +161,10 @@ def main(name: str, home: str) -> None:
     lab = state.load(name, Path(home))
     if lab is None:
         raise LabError(f"cannot serve lab {name}: there is none in {home}")
-    wakeup, bell = socket.socketpair()
-    for end in (wakeup, bell):
+    wakeup, signal_writer = socket.socketpair()
+    for end in (wakeup, signal_writer):
         end.settimeout(0)
-    signal.set_wakeup_fd(bell.fileno())
+    signal.set_wakeup_fd(signal_writer.fileno())
     for number in (signal.SIGCHLD, signal.SIGHUP, signal.SIGTERM):
         signal.signal(number, lambda *_: None)
     Switchboard(lab).run(wakeup)
@@ -173,10 +173,10 @@ def main(name: str, home: str) -> None:
 def _start(lab: LabLayout) -> None:
     for machine in _powered(lab):
         machine.socket.unlink(missing_ok=True)  # left by a process that was killed
-    code = Path(__file__).parents[2]  # where the package `edge` lies
+    source_root = Path(__file__).parents[2]  # contains the package `edge`
     process = processes.start(
         (sys.executable, "-Pm", MODULE, lab.name, str(lab.home)),
-        environ={"PYTHONPATH": str(code), "LANG": "C.UTF-8"},
+        environ={"PYTHONPATH": str(source_root), "LANG": "C.UTF-8"},
         log=_log(lab),
     )
     processes.record(_record(lab), process)
@@ -194,8 +194,8 @@ def _listen(machine: Machine) -> Listener:
     listening.bind(str(machine.socket))
     machine.socket.chmod(0o600)
     listening.listen(BACKLOG)
-    found = machine.socket.stat()
-    identity = (found.st_dev, found.st_ino)
+    stat = machine.socket.stat()
+    identity = (stat.st_dev, stat.st_ino)
     return Listener(machine=machine, socket=listening, identity=identity)
 
 
@@ -220,7 +220,7 @@ def _launch(lab: LabLayout, listener: Listener) -> int:
     )
 
 
-def _next_ended() -> int | None:
+def _reap_child() -> int | None:
     try:
         pid, _ = os.waitpid(-1, os.WNOHANG)
     except ChildProcessError:
@@ -229,12 +229,12 @@ def _next_ended() -> int | None:
 
 
 def _identity(path: Path) -> tuple[int, int] | None:
-    """Return what tells this file from another one at the same path."""
+    """Return a file's device and inode, to notice when it is replaced."""
     try:
-        found = path.stat()
+        stat = path.stat()
     except OSError:
         return None
-    return found.st_dev, found.st_ino
+    return stat.st_dev, stat.st_ino
 
 
 def _record(lab: LabLayout) -> Path:

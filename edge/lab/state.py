@@ -1,8 +1,8 @@
-"""What a lab writes down about itself, and how it is found again without.
+"""Save and load a lab's record, and recover the lab if the record is damaged.
 
-The record holds the name, the subnet and the nodes: everything else is derived from
-them (`edge.lab.layout`). `load` refuses a damaged record; `recover`, which is for
-`down`, then derives the machines from the names of namespaces and folders instead.
+The record holds the name, the subnet and the nodes; `edge.lab.layout` derives the rest.
+`load` rejects a damaged record. `recover`, used by `edgectl lab down`, then finds the
+machines from the names of namespaces and folders.
 """
 
 from contextlib import suppress
@@ -18,7 +18,7 @@ from edge.lab.layout import LabLayout, Place
 
 RECORD_MAX = 64 * 1024  # 220 nodes with the longest site names fit three times
 NAMESPACES = Path("/run/netns")
-# Who owns a name on this host: /run/tutti/<lab>.home holds the state folder's path.
+# Size limit of /run/tutti/<lab>.home, which names the folder that owns a lab name.
 CLAIM_MAX = 4096
 
 
@@ -29,7 +29,7 @@ class Record(
     forbid_unknown_fields=True,
     omit_defaults=True,
 ):
-    """The record on disk; ``version`` rises when its meaning changes."""
+    """The contents of ``lab.json``. ``version`` increases when the format changes."""
 
     version: int
     name: str
@@ -47,14 +47,14 @@ def save(lab: LabLayout) -> None:
         version=RECORD_VERSION,
         name=lab.name,
         subnet=str(lab.subnet),
-        nodes=tuple((place.name, place.site) for place in lab.places),
+        nodes=tuple((node.name, node.site) for node in lab.places),
         servers=lab.servers,
     )
     files.write(lab.record, msgspec.json.encode(record))
 
 
 def load(name: str, home: Path) -> LabLayout | None:
-    """Return the lab called ``name``, None where there is none.
+    """Return the lab called ``name``, or None if it does not exist.
 
     Raises:
         LabError: the record is damaged.
@@ -76,58 +76,59 @@ def known(home: Path) -> tuple[str, ...]:
 
 def subnets(home: Path) -> tuple[IPv4Network, ...]:
     """Return the networks of all labs whose record can be read."""
-    found = []
+    networks = []
     for name in known(home):
         with suppress(LabError):
             lab = load(name, home)
-            found += [lab.subnet] if lab else []
-    return tuple(found)
+            networks += [lab.subnet] if lab else []
+    return tuple(networks)
 
 
 def meant(current: str, home: Path) -> str:
-    """Return the lab that a command without a name is about.
+    """Return the lab that a command without ``--name`` refers to.
 
-    The current context's, which is called like its lab; else the one with the usual
-    name; else the only one.
+    That is the lab named like the current context, else the one with the default name,
+    else the only one.
 
     Raises:
-        LabError: there are several, and none of them is more likely.
+        LabError: there are several, and none of these rules applies.
     """
     labs = known(home)
-    for likely in (current, layout.DEFAULT_NAME):
-        if likely in labs:
-            return likely
+    for candidate in (current, layout.DEFAULT_NAME):
+        if candidate in labs:
+            return candidate
     if len(labs) > 1:
-        problem = f"cannot tell which lab is meant: there are {', '.join(labs)}"
+        problem = f"cannot choose a lab: there are {', '.join(labs)}"
         raise LabError(f"{problem}; add --name")
     return labs[0] if labs else layout.DEFAULT_NAME
 
 
 def recover(name: str, home: Path) -> LabLayout:
-    """Return a layout that names every machine of the lab there may be traces of.
+    """Return a layout with every machine that the lab may have left behind.
 
-    The record and the traces are added up; the subnet may be wrong, the names are not.
+    It combines the record with existing namespaces and folders. The subnet may be
+    wrong, but the names are right.
     """
     try:
         recorded = load(name, home)
     except LabError:
         recorded = None
-    known = {place.name: place for place in recorded.places} if recorded else {}
-    traces = _traces(name, home) | set(recorded.servers if recorded else ())
+    nodes = {node.name: node for node in recorded.places} if recorded else {}
+    traces = _leftover_machines(name, home) | set(recorded.servers if recorded else ())
     servers = tuple(each for each in layout.SERVERS if each in traces)
-    for found in sorted(filter(layout.NODE_NAME.fullmatch, traces)):
-        known.setdefault(found, Place(name=found, site=layout.DEFAULT_SITE))
-    if not known:
-        known["n1"] = Place(name="n1", site=layout.DEFAULT_SITE)
+    for node_name in sorted(filter(layout.NODE_NAME.fullmatch, traces)):
+        nodes.setdefault(node_name, Place(name=node_name, site=layout.DEFAULT_SITE))
+    if not nodes:
+        nodes["n1"] = Place(name="n1", site=layout.DEFAULT_SITE)
     subnet = str(recorded.subnet) if recorded else layout.DEFAULT_SUBNET
-    return layout.plan(name, subnet, tuple(known.values()), home, servers)
+    return layout.plan(name, subnet, tuple(nodes.values()), home, servers)
 
 
 def claim(lab: LabLayout) -> None:
-    """Take the lab's name on this host for its state folder.
+    """Reserve the lab's name on this host for its state folder.
 
-    Namespaces and sockets are the host's, state folders are chosen: two labs of one
-    name with different folders would destroy each other.
+    Namespaces and sockets are host-wide, but state folders are configurable. Two labs
+    with the same name in different folders would destroy each other.
 
     Raises:
         LabError: the name belongs to another folder that still exists.
@@ -148,7 +149,6 @@ def check_claim(lab: LabLayout) -> None:
 
 
 def release(lab: LabLayout) -> None:
-    """Give the lab's name back."""
     files.remove(_claim_path(lab))
 
 
@@ -160,24 +160,24 @@ def _decode(content: bytes, name: str, home: Path) -> LabLayout:
     record = msgspec.json.decode(content, type=Record)
     if record.version != RECORD_VERSION or record.name != name:
         raise StoreError(f"it is version {record.version} of lab {record.name}")
-    places = tuple(Place(name=node, site=site) for node, site in record.nodes)
-    if not all(layout.NODE_NAME.fullmatch(place.name) for place in places):
+    nodes = tuple(Place(name=node, site=site) for node, site in record.nodes)
+    if not all(layout.NODE_NAME.fullmatch(spec.name) for spec in nodes):
         raise StoreError("a node's name is not n1, n2, …")
     if not set(record.servers) <= layout.SERVERS.keys():
-        raise StoreError("it names a server that no lab has")
-    return layout.plan(name, record.subnet, places, home, record.servers)
+        raise StoreError("it names an unknown server")
+    return layout.plan(name, record.subnet, nodes, home, record.servers)
 
 
-def _traces(name: str, home: Path) -> set[str]:
+def _leftover_machines(name: str, home: Path) -> set[str]:
     """Return the names of machines that have a namespace or a folder."""
     folders = (home / name / "machines", layout.RUN / name)
-    found = {entry.name for folder in folders for entry in _entries(folder)}
-    found |= {
+    names = {entry.name for folder in folders for entry in _entries(folder)}
+    names |= {
         entry.name.removeprefix(f"{name}-")
         for entry in _entries(NAMESPACES)
         if entry.name.startswith(f"{name}-")
     }
-    return found
+    return names
 
 
 def _entries(folder: Path) -> list[Path]:

@@ -1,10 +1,9 @@
-"""A lab from the outside: up, down, and the faults of its machines.
+"""Bring a lab up and down, and control its machines' power, links and processes.
 
-`Substrate` puts the parts together: the switch, machines with power or without, the
-registry with its ready-made images, Podman's sockets, and processes that others start
-on the machines. What is true is read from the host each time, never remembered, so
-any command may follow a crash of any other. One command at a time: they wait for each
-other on the lab's folder.
+`LabController` combines the switch, the machines, the registry with its sample images,
+the Podman sockets, and the processes that callers start on the machines. It reads all
+state from the host each time, so any command can follow a crash of any other. Commands
+run one at a time, under a lock on the lab's folder.
 """
 
 import fcntl
@@ -22,12 +21,12 @@ from edge.lab.layout import LabLayout, Machine
 from edge.lab.network import cables, filters, hosts
 from edge.lab.registry import server, web
 
-ENDS_WITHIN = 5.0  # what a daemon gets to end by itself before it is killed
+ENDS_WITHIN = 5.0  # seconds between SIGTERM and SIGKILL
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Condition:
-    """What is true of a machine now: ``loss`` is in per cent, each way."""
+    """A machine's current state. ``loss`` is packet loss in per cent, each way."""
 
     machine: Machine
     powered: bool
@@ -36,23 +35,25 @@ class Condition:
 
 
 class Substrate:
-    """The machines of one lab. Every method raises `LabError` when it cannot."""
+    """Controls the machines of one lab. Every method raises `LabError` on failure."""
 
     def __init__(self, lab: LabLayout) -> None:
         self.lab = lab
 
     def up(self) -> None:
-        """Bring up everything that is missing; take it all back if that fails.
+        """Create whatever is missing. A new lab is removed again if that fails.
 
-        A lab that is up gets back what it lost: machines without power are booted.
+        In an existing lab, this boots the machines that are powered off.
         """
         programs.check()
         state.check_claim(self.lab)
         existing = state.load(self.lab.name, self.lab.home)
         if existing is not None and existing != self.lab:
-            problem = f"cannot bring up lab {self.lab.name}: another is there"
-            raise LabError(f"{problem}; `edgectl lab down` it first, or use --name")
-        with self._alone():
+            problem = (
+                f"cannot bring up lab {self.lab.name}: a different lab has that name"
+            )
+            raise LabError(f"{problem}; run `edgectl lab down` first, or use --name")
+        with self._locked():
             state.claim(self.lab)
             try:
                 self._up()
@@ -64,46 +65,46 @@ class Substrate:
                 raise
 
     def down(self) -> None:
-        """Remove the lab and all traces of it; nothing there is fine.
+        """Remove the lab and everything that it left behind, if it exists.
 
-        Give it the layout from `edge.lab.state.recover`: it works without a record.
+        Use the layout from `edge.lab.state.recover`, which works without a record.
         """
         state.check_claim(self.lab)
-        with self._alone():
+        with self._locked():
             self._down()
 
     def boot(self, name: str) -> Machine:
-        """Give a machine its power back; its disk is as the last power loss left it."""
+        """Power a machine on. Its disk is as the last power loss left it."""
         machine = self.lab.machine(name)
-        with self._alone():
+        with self._locked():
             if _is_powered(self.lab, machine):
-                raise LabError(f"cannot boot {name}: it has power; kill it first")
+                raise LabError(f"cannot boot {name}: it is already on; kill it first")
             self._boot(machine)
             sockets.ensure(self.lab)
         return machine
 
     def kill(self, name: str) -> None:
-        """Take a machine's power: the link first, then everything on it."""
+        """Cut a machine's power: first its link, then all its processes."""
         machine = self.lab.machine(name)
-        with self._alone():
+        with self._locked():
             power.cut_off(self.lab, machine)
 
     def cut(self, name: str) -> None:
-        """Pull the machine's cable."""
+        """Disconnect a machine's network link."""
         cables.set_link(self.lab, self._powered(name), up=False)
 
     def heal(self, name: str) -> None:
-        """Plug the cable in again, and end the loss on it."""
+        """Reconnect a machine's network link and end its packet loss."""
         machine = self._powered(name)
         filters.set_loss(self.lab, machine, 0)
         cables.set_link(self.lab, machine, up=True)
 
     def lose(self, name: str, percent: float) -> None:
-        """Lose ``percent`` of the packets each way; 0 ends it."""
+        """Drop ``percent`` of the packets in each direction; 0 ends the loss."""
         filters.set_loss(self.lab, self.lab.machine(name), percent)
 
     def conditions(self) -> tuple[Condition, ...]:
-        """Return what is true of every machine now."""
+        """Return the current state of every machine."""
         ports, losses = cables.ports(self.lab), filters.losses(self.lab)
         return tuple(
             Condition(
@@ -120,7 +121,7 @@ class Substrate:
         return ("nsenter", f"--net={self._powered(name).namespace_path}")
 
     def podman(self, name: str) -> tuple[str, ...]:
-        """Return the command line of a node's Podman, up to its verb."""
+        """Return the command line for a node's Podman, without a subcommand."""
         machine = self._powered(name)
         if not machine.has_podman:
             raise LabError(f"cannot run podman on {name}: only nodes run containers")
@@ -129,14 +130,16 @@ class Substrate:
     def start(
         self, name: str, title: str, argv: Sequence[str], environ: Mapping[str, str]
     ) -> int:
-        """Start a detached process on a machine and return its pid.
+        """Start a detached process on a machine and return its PID.
 
-        ``title`` is what `end` and `pid_of` know it by; its log is `log_of` it.
-        ``environ`` is its whole environment: nothing of the caller's gets in.
+        ``title`` identifies it for `stop_process`, `pid_of` and `log_path`. ``environ``
+        is its complete environment; nothing is inherited.
         """
         machine = self._powered(name)
         if self.pid_of(name, title) is not None:
-            raise LabError(f"cannot start {title} on {name}: it runs; end it first")
+            raise LabError(
+                f"cannot start {title} on {name}: it is running; stop it first"
+            )
         process = processes.start(
             argv,
             environ=environ,
@@ -147,7 +150,7 @@ class Substrate:
         return process.pid
 
     def end(self, name: str, title: str, *, within: float = ENDS_WITHIN) -> None:
-        """End a process that `start` started: SIGTERM, then SIGKILL; gone is fine."""
+        """Stop a process from `start`, if it is running: SIGTERM, then SIGKILL."""
         path = self._record(name, title)
         process = processes.recall(path)
         if process is not None:
@@ -155,12 +158,12 @@ class Substrate:
         files.remove(path)
 
     def pid_of(self, name: str, title: str) -> int | None:
-        """Return the pid of a process that `start` started, None when it is gone."""
+        """Return the PID of a process from `start`, or None if it has exited."""
         process = processes.recall(self._record(name, title))
         return process.pid if process else None
 
     def log_of(self, name: str, title: str) -> Path:
-        """Return where a process that `start` started writes to; it outlives boots."""
+        """Return the log file of a process from `start`. It survives reboots."""
         return self.lab.logs / f"{name}.{title}.log"
 
     def _up(self) -> None:
@@ -176,7 +179,7 @@ class Substrate:
         web.push(self.lab)
 
     def _boot(self, machine: Machine) -> None:
-        # What a crash or a reboot of the host left is cleared as a power loss would.
+        # Clean up anything left by a crash or a host reboot, as a power loss would.
         power.cut_off(self.lab, machine)
         power.turn_on(self.lab, machine)
 
@@ -187,7 +190,7 @@ class Substrate:
         server.stop(self.lab)
         cables.remove(self.lab)
         hosts.remove(self.lab)
-        # Nothing may be mounted when folders are emptied: it would be emptied too.
+        # Unmount first, or removing the folders would also empty the mounts.
         power.unmount(self.lab.run, self.lab.folder)
         shutil.rmtree(self.lab.run, ignore_errors=True)
         state.release(self.lab)
@@ -196,15 +199,15 @@ class Substrate:
     def _powered(self, name: str) -> Machine:
         machine = self.lab.machine(name)
         if not machine.namespace_path.exists():
-            raise LabError(f"cannot reach {name}: it has no power; boot it first")
+            raise LabError(f"cannot reach {name}: it is powered off; boot it first")
         return machine
 
     def _record(self, name: str, title: str) -> Path:
         return self.lab.processes / f"{name}.{title}"
 
     @contextmanager
-    def _alone(self) -> Iterator[None]:
-        """Hold the lab's folder, made if need be, against other commands."""
+    def _locked(self) -> Iterator[None]:
+        """Lock the lab's folder against other commands, creating it if needed."""
         descriptor = _lock(self.lab.folder)
         try:
             yield

@@ -1,1 +1,1 @@
-"""Open this to change the servers of others that a lab runs: brokers, databases."""
+"""Third-party servers that a lab can run: an ejabberd cluster and PostgreSQL."""

@@ -1,13 +1,13 @@
-"""One machine of an MQTT cluster: Debian's ejabberd, as one process in the foreground.
+"""Run Debian's ejabberd in the foreground as one member of an MQTT broker cluster.
 
-- Every machine is started alike, in any order or at once, and the same command starts
-  it again after any end. It begins with an empty database and copies that of a peer
-  that serves; hub and devices publish again what all of them lost.
-- Machines that lost sight of each other serve on, each alone. When they meet, the one
-  with the later name begins anew, in the same process.
-- It is ready when it answers TLS; its MQTT port opens seconds before. That and
-  `PEER_PORT` are all it listens on, at its own address; there is no epmd. It writes
-  only to its own folder.
+* All members start with the same command, in any order, also after a crash. A member
+  starts with an empty database and copies that of a running peer. If all members lose
+  their data, the hub and the devices publish it again.
+* After a network split, each side keeps serving. When they reconnect, the member whose
+  name sorts later rejoins with an empty database, in the same process.
+* A member is ready when it completes a TLS handshake; its MQTT port opens seconds
+  earlier. It listens only on that port and `PEER_PORT`, on its own address, without
+  epmd. It writes only to its own folder.
 """
 
 import hashlib
@@ -28,11 +28,11 @@ FRUGAL = (
     *("+S", "1", "+SDcpu", "1", "+SDio", "2", "+Q", "65536"),
     *("+sbwt", "none", "+sbwtdcpu", "none", "+sbwtdio", "none"),
 )
-"""One scheduler, which sleeps when it has no work."""
+"""One Erlang scheduler, without busy waiting."""
 
-# Erlang. Whoever holds the lock joins or founds, so there is never a second founder.
-# Peers ask a machine's index of topics as soon as it has joined, and drop whoever
-# publishes while there is none: so that is made first.
+# Erlang code. Only the holder of the lock joins or creates the cluster, so it is never
+# created twice. Peers query a member's topic index as soon as it has joined, and
+# disconnect publishers if it is missing, so the index is created first.
 LIFE = """
 Serving = fun() ->
     [P || P <- Peers, net_adm:ping(P) == pong,
@@ -75,18 +75,18 @@ spawn(fun() -> erlang:display(catch Watch()), halt(1) end).
 
 
 class ClusterMember(Struct, frozen=True, kw_only=True):
-    """One machine: its own folder, its IPv4 address and those of the others."""
+    """A member of the cluster: its folder, its IPv4 address and those of its peers."""
 
     folder: Path
     address: str
     peers: tuple[str, ...]
     port: int = PORT
     peer_port: int = PEER_PORT
-    """Where the machines talk to each other; the same on all of them."""
+    """The port for traffic between members. It is the same on all of them."""
 
 
 class Invocation(Struct, frozen=True, kw_only=True):
-    """A command line, and the whole of its environment."""
+    """A command line and its complete environment."""
 
     argv: tuple[str, ...]
     environment: Mapping[str, str]
@@ -94,27 +94,27 @@ class Invocation(Struct, frozen=True, kw_only=True):
 
 def check() -> None:
     """Raise `LabError` unless ejabberd is installed."""
-    _installed()
+    _find_installation()
 
 
-def prepare(written: Path, member: ClusterMember) -> Invocation:
-    """Write a machine's configuration, and return how it is started.
+def prepare(config_dir: Path, member: ClusterMember) -> Invocation:
+    """Write a member's configuration and return the command that starts it.
 
-    ``written`` is the folder of ``edge-hub broker --for ejabberd``; the process reads
-    it at each start. Raises `LabError` without that, or without ejabberd.
+    ``config_dir`` is the output of ``edge-hub broker --for ejabberd``, and is read at
+    each start. Raises `LabError` if it or ejabberd is missing.
     """
-    erl, libraries = _installed()
-    if not (written / ejabberd.RULES).is_file():
-        problem = f"cannot start ejabberd: {written} has no rules for it"
-        raise LabError(f"{problem}; run `edge-hub broker {written} --for ejabberd`")
+    erl, libraries = _find_installation()
+    if not (config_dir / ejabberd.RULES).is_file():
+        problem = f"cannot start ejabberd: {config_dir} has no rules for it"
+        raise LabError(f"{problem}; run `edge-hub broker {config_dir} --for ejabberd`")
     folder = member.folder.absolute()
-    told = ejabberd.config(str(written.absolute()), member.port, member.address)
-    files.write(folder / ejabberd.CONFIG, told.encode())
-    # Whoever knows the cookie runs code there: it is as secret as the broker's key.
-    cookie = hashlib.sha256((written / KEY).read_bytes()).hexdigest()
+    config = ejabberd.config(str(config_dir.absolute()), member.port, member.address)
+    files.write(folder / ejabberd.CONFIG, config.encode())
+    # The cookie allows remote code execution, so it is as secret as the broker's key.
+    cookie = hashlib.sha256((config_dir / KEY).read_bytes()).hexdigest()
     files.write(folder / ".erlang.cookie", cookie.encode())
     return Invocation(
-        argv=(erl, *FRUGAL, *_words(member, folder)),
+        argv=(erl, *FRUGAL, *_erl_args(member, folder)),
         environment={
             "PATH": programs.PATH,
             "HOME": str(folder),
@@ -127,7 +127,7 @@ def prepare(written: Path, member: ClusterMember) -> Invocation:
     )
 
 
-def _words(member: ClusterMember, folder: Path) -> tuple[str, ...]:
+def _erl_args(member: ClusterMember, folder: Path) -> tuple[str, ...]:
     peers = ", ".join(f"'ejabberd@{p}'" for p in member.peers if p != member.address)
     interface = f"{{{member.address.replace('.', ',')}}}"
     return (
@@ -140,10 +140,10 @@ def _words(member: ClusterMember, folder: Path) -> tuple[str, ...]:
     )
 
 
-def _installed() -> tuple[str, Path]:
-    """Return Erlang's program, and the folder in which it finds ejabberd."""
-    erl, found = programs.find("erl"), sorted(LIBRARIES.glob("*/ejabberd-*/ebin"))
-    if erl is None or not found:
+def _find_installation() -> tuple[str, Path]:
+    """Return the path of erl and the library folder that contains ejabberd."""
+    erl, matches = programs.find("erl"), sorted(LIBRARIES.glob("*/ejabberd-*/ebin"))
+    if erl is None or not matches:
         install = "apt-get install --no-install-recommends ejabberd"
-        raise LabError(f"cannot start a cluster of brokers; run {install}")
-    return erl, found[0].parents[1]
+        raise LabError(f"cannot start a broker cluster; run {install}")
+    return erl, matches[0].parents[1]

@@ -1,1 +1,1 @@
-"""Open this to change a lab's wires, and what goes wrong on them."""
+"""A lab's virtual network, and the network faults that can be injected into it."""

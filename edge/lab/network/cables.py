@@ -1,9 +1,9 @@
-"""The lab's wires: a switch, a cable to each machine, and what can happen to them.
+"""A lab's virtual switch: a Linux bridge with a veth pair to each machine.
 
-The switch is a bridge in a namespace of its own, so the host's firewall does not see
-what machines say to each other, whatever ``bridge-nf-call-iptables`` says. The host
-has one cable into it, and needs neither forwarding nor NAT. What the switch drops is
-in `edge.lab.network.filters`, what it holds up in `edge.lab.network.delay`.
+The bridge has its own namespace, so the host's firewall does not see traffic between
+machines, whatever ``bridge-nf-call-iptables`` is set to. The host has one veth pair to
+it and needs neither forwarding nor NAT. Packet loss is in `edge.lab.network.filters`,
+and latency in `edge.lab.network.delay`.
 """
 
 import json
@@ -20,16 +20,16 @@ from edge.lab.state import NAMESPACES
 BRIDGE = "lan"
 HOST_PORT = "host"
 HOST_NETWORK = Path("/proc/self/ns/net")
-NARROW = 8  # wider routes are a VPN's catch-alls: ours is more specific and wins
-INSIDE = "eth0"  # what a machine calls its cable
-RAW = ".raw"  # the name of a cable's end while a relay stands in its place
+NARROW = 8  # wider routes are VPN catch-alls, which ours overrides
+INSIDE = "eth0"
+RAW = ".raw"  # added to a port's name while a delay proxy replaces it
 
 
 def lay(lab: LabLayout) -> None:
-    """Build the switch and the host's cable; what is there and whole stays.
+    """Create the switch and the host's veth pair, unless both exist.
 
     Raises:
-        LabError: the subnet is in use by another interface of the host.
+        LabError: another interface of the host uses the subnet.
     """
     if (NAMESPACES / lab.lan).exists() and _host_link(lab) is not None:
         return
@@ -52,8 +52,8 @@ def lay(lab: LabLayout) -> None:
 
 
 def remove(lab: LabLayout) -> None:
-    """Take the switch away with every cable in it; nothing there is fine."""
-    # The cable first: with its namespace it goes only when the kernel comes round.
+    """Remove the switch and all its veth pairs, if it exists."""
+    # Delete the veth pair first: the kernel cleans up a deleted namespace only later.
     if _host_link(lab) is not None:
         programs.call("ip", "link", "delete", "dev", lab.lan)
     inside = processes.network_at(NAMESPACES / lab.lan)
@@ -63,7 +63,7 @@ def remove(lab: LabLayout) -> None:
 
 
 def plug(lab: LabLayout, machine: Machine) -> None:
-    """Give ``machine`` a namespace and a cable to the switch."""
+    """Create a machine's namespace and its veth pair to the switch."""
     programs.call("ip", "netns", "add", machine.namespace)
     batch(
         f"link add name {machine.port} type veth peer name {INSIDE}"
@@ -82,14 +82,14 @@ def plug(lab: LabLayout, machine: Machine) -> None:
 
 
 def unplug(lab: LabLayout, machine: Machine) -> None:
-    """Remove the machine's cable and namespace; nothing there is fine."""
+    """Remove a machine's veth pair and namespace, if they exist."""
     for name in links(lab).keys() & {machine.port, raw_of(machine)}:
         programs.call("ip", "-n", lab.lan, "link", "delete", "dev", name)
     remove_namespace(machine.namespace)
 
 
 def set_link(lab: LabLayout, machine: Machine, *, up: bool) -> None:
-    """Plug the cable in or out at the switch: the machine sees its carrier go."""
+    """Set a machine's switch port up or down. The machine sees the carrier change."""
     state = "up" if up else "down"
     programs.call("ip", "-n", lab.lan, "link", "set", "dev", machine.port, state)
     if (raw := raw_of(machine)) in links(lab):
@@ -97,7 +97,7 @@ def set_link(lab: LabLayout, machine: Machine, *, up: bool) -> None:
 
 
 def ports(lab: LabLayout) -> dict[str, bool]:
-    """Return the cables in the switch, and whether each is plugged in."""
+    """Return whether each of the switch's machine ports is up."""
     skip = ("lo", BRIDGE, HOST_PORT)
     return {
         name: is_up
@@ -110,26 +110,26 @@ def links(lab: LabLayout) -> dict[str, bool]:
     """Return every interface in the switch, and whether it is up."""
     if not (NAMESPACES / lab.lan).exists():
         return {}
-    shown = json.loads(programs.call("ip", "-n", lab.lan, "-json", "link", "show"))
-    return {link["ifname"]: "UP" in link["flags"] for link in shown}
+    listing = json.loads(programs.call("ip", "-n", lab.lan, "-json", "link", "show"))
+    return {link["ifname"]: "UP" in link["flags"] for link in listing}
 
 
 def raw_of(machine: Machine) -> str:
-    """Return what the machine's end is called while a relay stands in its place."""
+    """Return the name of a machine's port while a delay proxy replaces it."""
     return f"{machine.port}{RAW}"
 
 
 def batch(*lines: str, namespace: str | None = None) -> None:
-    """Run lines of ``ip`` in one go, in a namespace if one is given."""
+    """Run ``ip`` commands as one batch, optionally in a namespace."""
     inside = ("-n", namespace) if namespace else ()
     programs.call("ip", *inside, "-batch", "-", text="\n".join(lines) + "\n")
 
 
 def container_namespaces(machine: Machine) -> frozenset[str]:
-    """Return the names of the network namespaces that hang on the machine's bridges.
+    """Return the network namespaces that are attached to the machine's bridges.
 
-    Podman makes one for each container with a network of its own and names it
-    ``netns-<uuid>``; the cable between the two is the only trace of whose it is.
+    Podman creates one named ``netns-<uuid>`` for each container with its own network.
+    Only the veth pair shows which machine it belongs to.
     """
     if not machine.namespace_path.exists():
         return frozenset()
@@ -138,9 +138,10 @@ def container_namespaces(machine: Machine) -> frozenset[str]:
 
 
 def named_after_containers(networks: frozenset[Network]) -> frozenset[str]:
-    """Return the names of those namespaces that Podman made for containers.
+    """Return the names of those ``networks`` that Podman created for containers.
 
-    For one that hangs on nothing yet: power may go while Podman is at it.
+    This also finds a namespace that is not attached yet, because the power was cut
+    while Podman was setting it up.
     """
     return frozenset(
         path.name
@@ -150,27 +151,27 @@ def named_after_containers(networks: frozenset[Network]) -> frozenset[str]:
 
 
 def remove_namespace(name: str) -> None:
-    """Remove a namespace by name; nothing there is fine."""
+    """Remove a namespace by name, if it exists."""
     if (NAMESPACES / name).exists():
         programs.call("ip", "netns", "delete", name)
 
 
 def routes() -> list[tuple[str, IPv4Network]]:
-    """Return which networks the host reaches, each with the interface that has it."""
-    said = programs.call("ip", "-json", "-4", "route", "show", "to", "root", "0/0")
-    found = (
+    """Return the host's IPv4 routes as (interface, network) pairs."""
+    output = programs.call("ip", "-json", "-4", "route", "show", "to", "root", "0/0")
+    pairs = (
         (route.get("dev", ""), IPv4Network(route["dst"]))
-        for route in json.loads(said)
+        for route in json.loads(output)
         if route["dst"] != "default"
     )
-    return [each for each in found if each[1].prefixlen >= NARROW]
+    return [each for each in pairs if each[1].prefixlen >= NARROW]
 
 
 def _refuse_overlap(lab: LabLayout) -> None:
-    """Two interfaces with one subnet would send each other's packets astray."""
+    """Two interfaces on the same subnet would misroute each other's packets."""
     for device, network in routes():
         if device != lab.lan and network.overlaps(lab.subnet):
-            problem = f"cannot use {lab.subnet} for lab {lab.name}: {device} has it"
+            problem = f"cannot use {lab.subnet} for lab {lab.name}: {device} uses it"
             raise LabError(f"{problem}; choose another one with --subnet")
 
 

@@ -1,9 +1,9 @@
-"""What the switch drops: a share of the frames, one direction, between two groups.
+"""Packet loss, one-way links and partitions, as nftables rules in a lab's switch.
 
-Dropping is done in the switch, not in the machine: there it costs the sender no error
-(dropping its own output answers EPERM), takes ARP along as a bad radio link does, and
-no machine can flush it with its own rules. One table for each fault of each machine, so
-that ending one leaves the others.
+Frames are dropped in the switch, not in the machine, for three reasons: the sender gets
+no error (dropping its own output returns EPERM), ARP is affected as on a bad radio
+link, and a machine cannot flush the rules. Each fault of each machine has its own
+table, so ending one does not affect the others.
 """
 
 import json
@@ -21,7 +21,7 @@ FILTER = "{ type filter hook %s priority 0; policy accept; }"
 PARTITION = "partition"
 
 Direction = Literal["in", "out"]
-# Where a machine's frames pass, and by which end of the rule it is known.
+# The netfilter hook and the interface match for each direction.
 SENT, RECEIVED = ("prerouting", "iifname"), ("postrouting", "oifname")
 PASSES = {"out": SENT, "in": RECEIVED}
 
@@ -29,18 +29,18 @@ PASSES = {"out": SENT, "in": RECEIVED}
 def set_loss(lab: LabLayout, machine: Machine, percent: float) -> None:
     """Drop ``percent`` of the frames in each direction, independently; 0 drops none."""
     table = f"loss_{machine.port}"
-    rules = _without(table)
+    rules = _delete_table(table)
     if percent > 0:
         steps = round(percent * LOSS_STEPS / 100)
         # nft refuses a condition that is always true.
-        lottery = f"numgen random mod {LOSS_STEPS} < {steps}"
-        rules += _drops(table, machine, lottery if steps < LOSS_STEPS else "")
+        chance = f"numgen random mod {LOSS_STEPS} < {steps}"
+        rules += _drops(table, machine, chance if steps < LOSS_STEPS else "")
     _nft(lab, rules)
 
 
 def losses(lab: LabLayout) -> dict[str, float]:
-    """Return the loss in per cent of every machine that has one."""
-    rules = (rule for table, rule in _tables(lab) if table.startswith("loss_"))
+    """Return the packet loss in per cent of each machine that has any."""
+    rules = (rule for table, rule in _ruleset_lines(lab) if table.startswith("loss_"))
     return {
         port: int(steps or LOSS_STEPS) * 100 / LOSS_STEPS
         for rule in rules
@@ -49,34 +49,36 @@ def losses(lab: LabLayout) -> dict[str, float]:
 
 
 def set_one_way(lab: LabLayout, machine: Machine, direction: Direction) -> None:
-    """Drop all the machine sends (``out``), or all it would receive (``in``)."""
+    """Drop all frames that the machine sends (``out``) or receives (``in``)."""
     table = f"oneway_{machine.port}"
-    _nft(lab, [*_without(table), *_drop(table, machine, direction)])
+    _nft(lab, [*_delete_table(table), *_drop(table, machine, direction)])
 
 
 def end_one_way(lab: LabLayout, machine: Machine) -> None:
     """Let both directions pass again."""
-    _nft(lab, _without(f"oneway_{machine.port}"))
+    _nft(lab, _delete_table(f"oneway_{machine.port}"))
 
 
 def one_ways(lab: LabLayout) -> dict[str, Direction]:
-    """Return which direction of a machine is dropped, where one is."""
-    found: dict[str, Direction] = {}
-    for table, rule in _tables(lab):
+    """Return the blocked direction of each machine that has one."""
+    directions: dict[str, Direction] = {}
+    for table, rule in _ruleset_lines(lab):
         if table.startswith("oneway_") and rule.endswith("drop"):
-            found[table.removeprefix("oneway_")] = "out" if "iifname" in rule else "in"
-    return found
+            directions[table.removeprefix("oneway_")] = (
+                "out" if "iifname" in rule else "in"
+            )
+    return directions
 
 
 def partition(lab: LabLayout, groups: Sequence[Iterable[Machine]]) -> None:
-    """Let no machine of a group reach one of another; who is in none reaches all."""
-    rules = _without(PARTITION)
+    """Block traffic between the groups. Machines in no group are not affected."""
+    rules = _delete_table(PARTITION)
     rules += [f"add table bridge {PARTITION}"]
     rules += [f"add chain bridge {PARTITION} forward {FILTER % 'forward'}"]
     for number, group in enumerate(groups):
         ports = ", ".join(f'"{machine.port}"' for machine in group)
-        shape = f"{{ type ifname; elements = {{ {ports} }}; }}"
-        rules.append(f"add set bridge {PARTITION} g{number} {shape}")
+        definition = f"{{ type ifname; elements = {{ {ports} }}; }}"
+        rules.append(f"add set bridge {PARTITION} g{number} {definition}")
     numbers = range(len(groups))
     for one, other in ((one, other) for one in numbers for other in numbers):
         if one != other:
@@ -86,19 +88,18 @@ def partition(lab: LabLayout, groups: Sequence[Iterable[Machine]]) -> None:
 
 
 def end_partition(lab: LabLayout) -> None:
-    """Let everybody reach everybody again."""
-    _nft(lab, _without(PARTITION))
+    _nft(lab, _delete_table(PARTITION))
 
 
 def groups(lab: LabLayout) -> tuple[tuple[str, ...], ...]:
-    """Return the ports of each group, none where there is no partition."""
-    sets = (each["set"] for each in _listed(lab) if "set" in each)
-    found = (each for each in sets if each["table"] == PARTITION)
-    return tuple(tuple(sorted(each.get("elem", ()))) for each in found)
+    """Return the ports of each group of the partition, if there is one."""
+    sets = (each["set"] for each in _ruleset_json(lab) if "set" in each)
+    group_sets = (each for each in sets if each["table"] == PARTITION)
+    return tuple(tuple(sorted(each.get("elem", ()))) for each in group_sets)
 
 
 def release(lab: LabLayout, machine: Machine) -> None:
-    """Take a machine out of its group: it reaches all again."""
+    """Remove a machine from its group, so that it reaches all others again."""
     rules = [
         f'delete element bridge {PARTITION} g{number} {{ "{machine.port}" }}'
         for number, ports in enumerate(groups(lab))
@@ -107,8 +108,8 @@ def release(lab: LabLayout, machine: Machine) -> None:
     _nft(lab, rules)
 
 
-def _without(table: str) -> list[str]:
-    """Deleting what is not there is an error: it is made first."""
+def _delete_table(table: str) -> list[str]:
+    """Add the table first, because deleting a missing table is an error."""
     return [f"add table bridge {table}", f"delete table bridge {table}"]
 
 
@@ -120,33 +121,33 @@ def _drops(table: str, machine: Machine, condition: str) -> list[str]:
 def _drop(
     table: str, machine: Machine, direction: Direction, condition: str = ""
 ) -> list[str]:
-    hook, end = PASSES[direction]
+    hook, side = PASSES[direction]
     return [
         f"add table bridge {table}",
         f"add chain bridge {table} {direction} {FILTER % hook}",
-        f'add rule bridge {table} {direction} {end} "{machine.port}" {condition} drop',
+        f'add rule bridge {table} {direction} {side} "{machine.port}" {condition} drop',
     ]
 
 
-def _tables(lab: LabLayout) -> list[tuple[str, str]]:
-    """Return every line of the switch's rules with the table it is in."""
-    found, table = [], ""
-    for line in _said(lab, "list", "ruleset").splitlines():
+def _ruleset_lines(lab: LabLayout) -> list[tuple[str, str]]:
+    """Return each line of the switch's ruleset with the name of its table."""
+    lines, table = [], ""
+    for line in _nft_output(lab, "list", "ruleset").splitlines():
         if line.startswith("table "):
             table = line.split()[2]
-        found.append((table, line))
-    return found
+        lines.append((table, line))
+    return lines
 
 
-def _listed(lab: LabLayout) -> list[dict[str, Any]]:
-    shown = _said(lab, "-j", "list", "ruleset")
-    return list(json.loads(shown)["nftables"]) if shown else []
+def _ruleset_json(lab: LabLayout) -> list[dict[str, Any]]:
+    output = _nft_output(lab, "-j", "list", "ruleset")
+    return list(json.loads(output)["nftables"]) if output else []
 
 
-def _said(lab: LabLayout, *words: str) -> str:
+def _nft_output(lab: LabLayout, *args: str) -> str:
     if not (NAMESPACES / lab.lan).exists():
         return ""
-    return programs.call("nsenter", f"--net={NAMESPACES / lab.lan}", "nft", *words)
+    return programs.call("nsenter", f"--net={NAMESPACES / lab.lan}", "nft", *args)
 
 
 def _nft(lab: LabLayout, rules: Sequence[str]) -> None:

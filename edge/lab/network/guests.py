@@ -1,10 +1,9 @@
-"""Guests of a lab: virtual machines on its switch, which ask for their addresses.
+"""Attach virtual machines (guests) to a lab's switch, with DHCP.
 
-A guest is a whole computer with firmware and kernel of its own, as `edgectl image run`
-boots it. The lab gives it a cable (a tap device in the switch's namespace) and, by
-DHCP, the address that its MAC stands for: the answers follow from the lab's subnet
-alone, so nothing of them has to be kept. With the switch's namespace everything here
-is gone, and so are virtual machines started inside it.
+A guest has its own firmware and kernel, and is booted by `edgectl image run`. It gets a
+TAP device in the switch's namespace and, by DHCP, the address that belongs to its MAC.
+Addresses are derived from the lab's subnet, so no state is kept. Removing the switch's
+namespace removes all of this, including virtual machines started inside it.
 """
 
 from dataclasses import dataclass
@@ -24,12 +23,12 @@ from edge.lab.layout import (
 from edge.lab.network import cables
 from edge.lab.state import NAMESPACES
 
-LEASE = 3600  # seconds; the answer to the next question is the same
+LEASE = 3600  # a renewal always gives the same address
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Cable:
-    """A guest's place on the switch: ``tap`` exists inside of ``namespace``."""
+    """A guest's port on the switch. ``tap`` exists inside ``namespace``."""
 
     tap: str
     mac: str
@@ -38,18 +37,18 @@ class Cable:
 
     @property
     def enter(self) -> tuple[str, ...]:
-        """What to put before a command that shall open the tap."""
+        """The prefix for a command that needs to open the TAP device."""
         return ("nsenter", f"--net={self.namespace}")
 
 
 def plan(lab: LabLayout, number: int) -> Cable:
-    """Return the cable of guest ``number``, from 1 on; it need not be laid.
+    """Return the port of guest ``number``, counted from 1, without creating it.
 
     Raises:
-        LabError: a lab has no room for so many.
+        LabError: the number is out of range.
     """
     if not 1 <= number <= MOST_GUESTS:
-        raise LabError(f"cannot plug in guest {number}: a lab has 1 to {MOST_GUESTS}")
+        raise LabError(f"cannot attach guest {number}: a lab has 1 to {MOST_GUESTS}")
     address = lab.subnet[FIRST_GUEST_OCTET + number - 1]
     return Cable(
         tap=f"g{number}",
@@ -60,40 +59,40 @@ def plan(lab: LabLayout, number: int) -> Cable:
 
 
 def attach(lab: LabLayout, number: int) -> Cable:
-    """Lay the cable of a guest, and have somebody answer its DHCP; again is fine.
+    """Create a guest's port and start the DHCP server, unless they exist.
 
     Raises:
-        LabError: the lab is not up, or there is no room.
+        LabError: the lab is not up, or the number is out of range.
     """
-    cable = plan(lab, number)
-    if not cable.namespace.exists():
-        raise LabError(f"cannot plug in a guest: lab {lab.name} is not up")
-    _answer(lab)
-    if cable.tap not in cables.links(lab):
+    port = plan(lab, number)
+    if not port.namespace.exists():
+        raise LabError(f"cannot attach a guest: lab {lab.name} is not up")
+    _start_dhcp(lab)
+    if port.tap not in cables.links(lab):
         cables.batch(
-            f"tuntap add dev {cable.tap} mode tap",
-            f"link set dev {cable.tap} master {cables.BRIDGE} up",
+            f"tuntap add dev {port.tap} mode tap",
+            f"link set dev {port.tap} master {cables.BRIDGE} up",
             namespace=lab.lan,
         )
-    return cable
+    return port
 
 
 def detach(lab: LabLayout, number: int) -> None:
-    """Take the cable of a guest away; nothing there is fine."""
-    cable = plan(lab, number)
-    if cable.tap in cables.links(lab):
-        programs.call("ip", "-n", lab.lan, "link", "delete", "dev", cable.tap)
+    """Remove a guest's port, if it exists."""
+    port = plan(lab, number)
+    if port.tap in cables.links(lab):
+        programs.call("ip", "-n", lab.lan, "link", "delete", "dev", port.tap)
 
 
 def set_link(lab: LabLayout, number: int, *, up: bool) -> None:
-    """Plug the guest's cable in or out at the switch."""
+    """Set a guest's switch port up or down."""
     state = "up" if up else "down"
     tap = plan(lab, number).tap
     programs.call("ip", "-n", lab.lan, "link", "set", "dev", tap, state)
 
 
 def configuration(lab: LabLayout, folder: Path) -> str:
-    """Return what udhcpd reads: which MAC gets which address, and the lab's gateway."""
+    """Render udhcpd's configuration: static leases and the lab's gateway."""
     planned = [plan(lab, number) for number in range(1, MOST_GUESTS + 1)]
     lines = (
         f"start {planned[0].address}",
@@ -110,8 +109,8 @@ def configuration(lab: LabLayout, folder: Path) -> str:
     return "\n".join(lines) + "\n"
 
 
-def _answer(lab: LabLayout) -> None:
-    """Start the DHCP server unless it runs; it dies with the switch's namespace."""
+def _start_dhcp(lab: LabLayout) -> None:
+    """Start the DHCP server unless it is running. It ends with the switch."""
     record = lab.processes / "dhcp"
     if processes.recall(record) is not None:
         return
@@ -129,7 +128,7 @@ def _answer(lab: LabLayout) -> None:
 
 
 def _address_switch(lab: LabLayout, address: IPv4Address) -> None:
-    """A server needs an address to answer from."""
+    """Give the bridge an address, which the DHCP server needs to reply from."""
     cables.batch(
         f"address replace {address}/{lab.subnet.prefixlen} dev {cables.BRIDGE}",
         namespace=lab.lan,

@@ -1,7 +1,7 @@
-"""Names with several addresses: lines in /etc/hosts, for as long as a lab is up.
+"""Entries in /etc/hosts that give several hubs or brokers one name while a lab is up.
 
-Only a lab with several hubs or brokers has any. Its machines share that file with the
-host, where `edgectl` has to find the hubs too.
+Only a lab with several hubs or brokers has any. Its machines share the file with the
+host, where `edgectl` also has to find the hubs.
 """
 
 import fcntl
@@ -26,14 +26,14 @@ def enter(lab: LabLayout, path: Path = FILE) -> None:
 
 
 def remove(lab: LabLayout, path: Path = FILE) -> None:
-    """Take the lab's lines out, and no others."""
+    """Remove this lab's entries, and no others."""
     hold(lab, [], path)
 
 
 def hold(lab: LabLayout, lines: list[bytes], path: Path = FILE) -> None:
-    """Make these the lab's lines.
+    """Replace this lab's entries with ``lines``.
 
-    In place: in a container the file is a mount, which cannot be replaced.
+    The file is edited in place, because in a container it is a mount point.
     """
     mark = f" # edgectl lab {lab.name}\n".encode()
     try:
@@ -41,11 +41,13 @@ def hold(lab: LabLayout, lines: list[bytes], path: Path = FILE) -> None:
             return
         with path.open("r+b") as file:
             fcntl.flock(file, fcntl.LOCK_EX)
-            kept = [e.removesuffix(b"\n") + b"\n" for e in file if not e.endswith(mark)]
+            other_lines = [
+                e.removesuffix(b"\n") + b"\n" for e in file if not e.endswith(mark)
+            ]
             file.seek(0)
-            file.writelines([*kept, *(each + mark for each in lines)])
+            file.writelines([*other_lines, *(each + mark for each in lines)])
             file.truncate()
             os.fsync(file.fileno())
     except OSError as error:
-        problem = f"cannot name the servers of lab {lab.name} in {path}"
+        problem = f"cannot add the servers of lab {lab.name} to {path}"
         raise LabError(f"{problem}: {error.strerror}") from error

@@ -1,11 +1,11 @@
-"""Carries frames between two interfaces, each of them late: delay with jitter.
+"""A proxy that forwards Ethernet frames between two interfaces with delay and jitter.
 
-``python -m edge.lab.network.relay ONE OTHER LEAST MOST`` (seconds) in the switch's
-namespace. Every frame waits for a time of its own, so later ones overtake earlier ones,
-as with ``netem``. It ends when one of its interfaces is gone.
+It runs in the switch's namespace, with the arguments ``IFACE IFACE MIN MAX`` (seconds).
+Each frame gets its own random delay, so frames are reordered, as with ``netem``. The
+proxy exits when one of its interfaces is deleted.
 
-With PACKET_VNET_HDR each frame comes with what the kernel still meant to do to it
-(checksums, segments) and goes with it: no offload has to be switched off.
+With PACKET_VNET_HDR, each frame carries its pending offload work (checksums,
+segmentation), so offloading need not be disabled.
 """
 
 import heapq
@@ -28,37 +28,36 @@ Late = tuple[float, int, socket.socket, bytes]
 
 
 class Relay:
-    """Two interfaces and the frames on their way between them."""
+    """Forwards frames between two interfaces through a delay queue."""
 
     def __init__(self, names: tuple[str, str], least: float, most: float) -> None:
-        """Open both ends."""
         self._names = names
         self._least, self._most = least, most
-        one, other = (_open(name) for name in names)
-        self._opposite = {one: other, other: one}
-        self._late: list[Late] = []
-        self._numbers = count()
+        first, second = (_open(name) for name in names)
+        self._opposite = {first: second, second: first}
+        self._queue: list[Late] = []
+        self._sequence = count()
         self._random = random.Random()  # noqa: S311 - nothing secret about a delay
 
     def run(self) -> None:
-        """Carry frames until an interface is gone."""
-        while self._is_whole():
-            readable, _, _ = select.select(self._opposite, (), (), self._patience())
+        """Forward frames until one of the interfaces is deleted."""
+        while self._interfaces_exist():
+            readable, _, _ = select.select(self._opposite, (), (), self._timeout())
             for each in readable:
-                self._take(each)
-            self._give()
+                self._receive(each)
+            self._send_due()
 
-    def _is_whole(self) -> bool:
-        known = {name for _, name in socket.if_nameindex()}
-        return known.issuperset(self._names)
+    def _interfaces_exist(self) -> bool:
+        existing = {name for _, name in socket.if_nameindex()}
+        return existing.issuperset(self._names)
 
-    def _patience(self) -> float:
-        if not self._late:
+    def _timeout(self) -> float:
+        if not self._queue:
             return LOOK_EVERY
-        return min(LOOK_EVERY, max(0.0, self._late[0][0] - time.monotonic()))
+        return min(LOOK_EVERY, max(0.0, self._queue[0][0] - time.monotonic()))
 
-    def _take(self, source: socket.socket) -> None:
-        """Take every frame that waits; a downed interface says so once, as an error."""
+    def _receive(self, source: socket.socket) -> None:
+        """Queue all waiting frames. An interface that goes down raises one error."""
         while True:
             try:
                 frame = source.recv(FRAME_MAX)
@@ -66,31 +65,30 @@ class Relay:
                 return
             wait = self._random.uniform(self._least, self._most)
             due = time.monotonic() + wait
-            late = (due, next(self._numbers), self._opposite[source], frame)
-            heapq.heappush(self._late, late)
+            entry = (due, next(self._sequence), self._opposite[source], frame)
+            heapq.heappush(self._queue, entry)
 
-    def _give(self) -> None:
-        while self._late and self._late[0][0] <= time.monotonic():
-            _, _, target, frame = heapq.heappop(self._late)
+    def _send_due(self) -> None:
+        while self._queue and self._queue[0][0] <= time.monotonic():
+            _, _, target, frame = heapq.heappop(self._queue)
             try:
                 target.send(frame)
             except OSError:
-                continue  # down, or full: frames get lost there
+                continue  # down or full: the frame is lost
 
 
 def _open(name: str) -> socket.socket:
-    made = socket.socket(socket.AF_PACKET, socket.SOCK_RAW, socket.htons(ETH_P_ALL))
-    made.setblocking(False)  # noqa: FBT003 - its only spelling
-    made.setsockopt(SOL_PACKET, PACKET_VNET_HDR, 1)
-    made.setsockopt(SOL_PACKET, PACKET_IGNORE_OUTGOING, 1)
-    made.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, BUFFER)
-    made.bind((name, 0))
-    return made
+    sock = socket.socket(socket.AF_PACKET, socket.SOCK_RAW, socket.htons(ETH_P_ALL))
+    sock.setblocking(False)  # noqa: FBT003 - positional only
+    sock.setsockopt(SOL_PACKET, PACKET_VNET_HDR, 1)
+    sock.setsockopt(SOL_PACKET, PACKET_IGNORE_OUTGOING, 1)
+    sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, BUFFER)
+    sock.bind((name, 0))
+    return sock
 
 
-def main(one: str, other: str, least: str, most: str) -> None:
-    """Carry frames between two interfaces."""
-    Relay((one, other), float(least), float(most)).run()
+def main(first: str, second: str, least: str, most: str) -> None:
+    Relay((first, second), float(least), float(most)).run()
 
 
 if __name__ == "__main__":

@@ -1,1 +1,1 @@
-"""Open this to change which images a lab has, and where they come from."""
+"""A lab's container registry, and the images that are built for it."""

@@ -25,25 +25,25 @@ PART = r"[a-z0-9]+(?:[._-][a-z0-9]+)*"
 REPOSITORY = re.compile(rf"{PART}(?:/{PART})*")
 TAG = re.compile(r"[A-Za-z0-9_][A-Za-z0-9._-]{0,127}")
 DEFAULT_TAG = "latest"
-# The names that Go, and so every registry, has for this machine's processor.
+# Maps `uname -m` to the Go architecture names that registries use.
 ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64", "armv7l": "arm"}
-# One order, one owner notation, no times: the archive depends on the content alone.
+# Sorted names, numeric owners and no timestamps make the archive reproducible.
 ARCHIVE = (
     *("tar", "--create", "--sort=name", "--mtime=@0", "--numeric-owner"),
     *("--format=posix", "--xattrs", "--xattrs-include=*"),
     "--pax-option=exthdr.name=%d/PaxHeaders/%f,delete=atime,delete=ctime",
 )
-# A root file system of some gigabytes on a slow disk.
+# Seconds; enough for a root file system of several gigabytes on a slow disk.
 ARCHIVE_WITHIN = 600.0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Settings:
-    """How an image's containers start.
+    """The runtime configuration of an image, as a Dockerfile would set it.
 
-    ``command`` is the default process, ``user`` a name or uid (empty: root), ``port``
-    the one it listens on (0: none), ``stop_signal`` such as ``SIGTERM``,
-    ``volumes`` the paths it declares as `VOLUME`.
+    ``command`` is CMD, ``user`` a name or UID (empty for root), ``port`` the exposed
+    port (0 for none), ``stop_signal`` a name such as ``SIGTERM``, and ``volumes`` the
+    VOLUME paths.
     """
 
     command: tuple[str, ...] = ("/init",)
@@ -55,12 +55,12 @@ class Settings:
 
 
 def build(lab: LabLayout, folder: Path, name: str, settings: Settings) -> str:
-    """Make ``folder`` an image called ``name`` (``web`` or ``web:1``), and push it.
+    """Build ``folder`` into the image ``name`` (``web`` or ``web:1``) and push it.
 
     Returns the reference with the manifest's digest: ``10.90.0.1:5000/web@sha256:…``.
 
     Raises:
-        LabError: the name or the folder cannot be used, or the registry is away.
+        LabError: the name or folder is invalid, or the registry is unreachable.
     """
     with workspace(lab) as scratch:
         return push(lab, (layer(folder, scratch / "layer"),), name, settings)
@@ -86,7 +86,7 @@ def push(
     lab: LabLayout, layers: tuple[Layer, ...], name: str, settings: Settings
 ) -> str:
     """Push an image of these layers, lowest first; return its reference."""
-    repository, tag = _split(name)
+    repository, tag = _parse_name(name)
     try:
         # An empty environment, so that no HTTP proxy is used.
         with Client(lab.registry, Access(is_plain=True), {}) as client:
@@ -100,12 +100,12 @@ def push(
 
 @contextmanager
 def workspace(lab: LabLayout) -> Iterator[Path]:
-    """Lend a folder on the lab's disk for layers on their way."""
+    """Yield a temporary folder on the lab's disk for building layers."""
     with tempfile.TemporaryDirectory(dir=lab.folder, prefix=".image.") as folder:
         yield Path(folder)
 
 
-def _split(name: str) -> tuple[str, str]:
+def _parse_name(name: str) -> tuple[str, str]:
     repository, _, tag = name.partition(":")
     tag = tag or DEFAULT_TAG
     if not REPOSITORY.fullmatch(repository) or not TAG.fullmatch(tag):

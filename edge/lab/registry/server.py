@@ -1,4 +1,4 @@
-"""The lab's registry: Debian's docker-registry, on the host's address in the lab."""
+"""Run a lab's registry: Debian's docker-registry, on the host's lab address."""
 
 import http.client
 import json
@@ -21,11 +21,11 @@ CONNECT = "import socket, sys; socket.create_connection(sys.argv[1:], 3)"
 
 
 def start(lab: LabLayout) -> None:
-    """Start the registry unless it runs; it answers some 50 ms later."""
+    """Start the registry unless it is running. It is ready about 50 ms later."""
     if processes.recall(_record(lab)) is not None:
         return
     config = _config(lab)
-    files.write(config, _configuration(lab).encode())
+    files.write(config, _render_config(lab).encode())
     process = processes.start(
         (PROGRAM, "serve", str(config)),
         environ={"HOME": str(lab.registry_folder)},
@@ -35,7 +35,7 @@ def start(lab: LabLayout) -> None:
 
 
 def wait(lab: LabLayout) -> None:
-    """Return when the registry answers; raise `LabError` when it does not."""
+    """Wait until the registry responds; raise `LabError` if it does not."""
     deadline = time.monotonic() + ANSWERS_WITHIN
     while not answers(lab):
         if time.monotonic() > deadline or processes.recall(_record(lab)) is None:
@@ -45,21 +45,20 @@ def wait(lab: LabLayout) -> None:
 
 
 def check_reachable(lab: LabLayout, machine: Machine) -> None:
-    """Raise `LabError` unless ``machine`` reaches the registry.
+    """Raise `LabError` unless ``machine`` can reach the registry.
 
-    The host's own firewall is not ours to open.
+    The host's firewall may block it, and the lab does not change that firewall.
     """
     enter = ("nsenter", f"--net={machine.namespace_path}", sys.executable, "-I", "-c")
     try:
         programs.call(*enter, CONNECT, lab.host_address, str(REGISTRY_PORT))
     except LabError as error:
         problem = f"cannot reach the registry at {lab.registry} from {machine.name}"
-        advice = f"let the host's firewall accept what comes in on {lab.lan}"
+        advice = f"allow incoming traffic in the host's firewall on {lab.lan}"
         raise LabError(f"{problem}: {advice}") from error
 
 
 def answers(lab: LabLayout) -> bool:
-    """Return whether the registry answers a request now."""
     connection = http.client.HTTPConnection(
         lab.host_address, REGISTRY_PORT, timeout=ANSWER_TIMEOUT
     )
@@ -73,7 +72,7 @@ def answers(lab: LabLayout) -> bool:
 
 
 def stop(lab: LabLayout) -> None:
-    """End the registry, also one whose record was lost."""
+    """Stop the registry, even if its process record was lost."""
     process = processes.recall(_record(lab))
     if process is not None:
         processes.end(process, within=ENDS_WITHIN)
@@ -81,8 +80,8 @@ def stop(lab: LabLayout) -> None:
     files.remove(_record(lab))
 
 
-def _configuration(lab: LabLayout) -> str:
-    # JSON is YAML; the address keeps it off every other network of the host.
+def _render_config(lab: LabLayout) -> str:
+    # JSON is valid YAML. Binding to one address keeps it off the host's other networks.
     return json.dumps(
         {
             "version": "0.1",

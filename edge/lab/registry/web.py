@@ -1,10 +1,10 @@
-"""The ready-made images: a web server of 1 MB that says who it is, and one that is ill.
+"""A lab's sample images: a 1 MB web server, in healthy and unhealthy variants.
 
-``web:1`` and ``web:2`` answer ``/`` with version and host name, ``/healthz`` with 200;
-``web:bad`` answers ``/healthz`` with 500 and says so in its log; ``web:user`` is
-version 1 for uid 1000, whose containers need the sysctl
-``net.ipv4.ip_unprivileged_port_start=0`` for port 80. All end at once on SIGTERM. They
-share a lower layer, so an update pulls a kilobyte.
+``web:1`` and ``web:2`` return their version and host name at ``/``, and 200 at
+``/healthz``. ``web:bad`` returns 500 at ``/healthz`` and logs an error. ``web:user`` is
+version 1 running as UID 1000; it needs the sysctl
+``net.ipv4.ip_unprivileged_port_start=0`` for port 80. All exit immediately on SIGTERM.
+They share a base layer, so an update pulls only a kilobyte.
 """
 
 import shutil
@@ -33,7 +33,7 @@ server=$!
 wait "$server"
 """
 SERVE = "httpd -f -p 80 -h /www"
-# httpd gives a plain path no status of its own: the ill one answers by hand.
+# httpd cannot return an error for a plain path, so a script writes the response.
 SERVE_ILL = "nc -ll -p 80 -e /answer"
 
 # httpd runs this for / because there is no index.html.
@@ -44,7 +44,7 @@ read -r host < /proc/sys/kernel/hostname
 printf 'Content-Type: text/plain\\r\\n\\r\\nweb %s on %s\\n' "$version" "$host"
 """
 
-# All of the request is read first: closing with unread bytes resets the connection.
+# Read the whole request first: closing with unread bytes resets the connection.
 ANSWER_ILL = """\
 #!/bin/sh
 read -r verb path rest
@@ -92,13 +92,13 @@ def _base(root: Path) -> Path:
 
 def _version(root: Path, tag: str) -> Path:
     version = "1" if tag == "user" else tag
-    ill = tag == "bad"
+    is_unhealthy = tag == "bad"
     _file(root / "etc" / "version", f"{version}\n")
     _file(root / "www" / "cgi-bin" / "index.cgi", INDEX, EXECUTABLE)
     _file(root / "www" / "healthz", "ok\n")
-    server = SERVE_ILL if ill else SERVE
+    server = SERVE_ILL if is_unhealthy else SERVE
     _file(root / "init", INIT.format(server=server), EXECUTABLE)
-    if ill:
+    if is_unhealthy:
         _file(root / "answer", ANSWER_ILL, EXECUTABLE)
     return root
 
@@ -110,7 +110,7 @@ def _file(path: Path, text: str, mode: int = READABLE) -> None:
 
 
 def _folder(path: Path) -> None:
-    """Make a folder that any user may enter, whatever the umask."""
+    """Create a folder that any user may enter, regardless of the umask."""
     for part in [*reversed(path.parents), path]:
         if not part.exists():
             part.mkdir()

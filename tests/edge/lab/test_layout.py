@@ -89,7 +89,7 @@ def test_only_nodes_run_containers() -> None:
 
 def test_an_unknown_machine_is_refused_with_those_there_are() -> None:
     """The message answers the next question."""
-    with pytest.raises(LabError, match="cannot find n9 in lab lab: it has hub, bro"):
+    with pytest.raises(LabError, match=r"cannot find n9 in lab lab: .* hub, bro"):
         lab().machine("n9")
 
 
@@ -151,14 +151,14 @@ def test_a_site_is_named_once() -> None:
 
 def test_a_count_that_contradicts_the_sites_is_refused() -> None:
     """Neither of the two is right more than the other."""
-    with pytest.raises(LabError, match="cannot make 4 nodes: --site a:3 adds up to 3"):
+    with pytest.raises(LabError, match="4 nodes: --site a:3 adds up to 3"):
         layout.parse_places(4, "a:3")
 
 
 @pytest.mark.parametrize("count", [0, -1, layout.MOST_NODES + 1])
 def test_a_lab_has_no_more_nodes_than_addresses(count: int) -> None:
     """The last address is the broadcast's."""
-    with pytest.raises(LabError, match=f"cannot make {count} nodes"):
+    with pytest.raises(LabError, match=f"cannot create {count} nodes"):
         layout.parse_places(count, None)
 
 
@@ -192,7 +192,7 @@ def test_a_loss_is_read_in_per_cent(text: str, percent: float) -> None:
 @pytest.mark.parametrize("text", ["", "much", "-1", "101%", "nan", "inf"])
 def test_a_loss_outside_all_and_nothing_is_refused(text: str) -> None:
     """There are no more packets than all."""
-    with pytest.raises(LabError, match="say 0% to 100%"):
+    with pytest.raises(LabError, match="use 0% to 100%"):
         layout.parse_percent(text)
 
 
