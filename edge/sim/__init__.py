@@ -1,6 +1,6 @@
-"""Open this to change the simulator: whole fleets in one process, in virtual time.
+"""A deterministic simulator that runs whole fleets in one process, in virtual time.
 
-The brains are the real ones (membership, share, failover, leases, the hub's decisions,
-signed documents); clocks, wires, disks, containers and bad luck are invented here from
+The decision logic is the real code: membership, failover, leases, the hub's scheduling
+and signed documents. Clocks, network, disks, containers and faults are simulated from
 one seed. The same seed gives the same trace, byte for byte.
 """

@@ -1,4 +1,4 @@
-"""``python -m edge.sim SEED [KIND]``: play one drawn world again, with its story."""
+"""``python -m edge.sim SEED [KIND]``: replay a scenario and print its timeline."""
 
 import sys
 
@@ -8,23 +8,23 @@ from edge.sim.verdict.verdict import Verdict
 
 
 def main(arguments: list[str]) -> int:
-    """Play it, print what happened, and return 1 if a law was broken."""
+    """Print the simulation's timeline; return 1 if an invariant was violated."""
     if not arguments or not arguments[0].isdecimal():
         kinds = "|".join(draws.KINDS)
         sys.stderr.write(f"usage: python -m edge.sim SEED [{kinds}]\n")
         return 2
     kind = arguments[1] if len(arguments) > 1 else "general"
-    found = replay(int(arguments[0]), kind)
-    for line in found.lines:
+    result = replay(int(arguments[0]), kind)
+    for line in result.lines:
         sys.stdout.write(f"{verdict.told(line)}\n")
-    for problem in found.problems:
+    for problem in result.problems:
         sys.stdout.write(f"BROKEN {problem}\n")
-    sys.stdout.write(f"digest {found.digest}\n")
-    return 0 if found.is_good else 1
+    sys.stdout.write(f"digest {result.digest}\n")
+    return 0 if result.is_good else 1
 
 
 def replay(seed: int, kind: str) -> Verdict:
-    """Play the world of a seed."""
+    """Simulate the scenario that this seed generates."""
     scenario = draws.KINDS[kind](seed)
     if kind == "quiet":
         return verdict.play_quiet(scenario)

@@ -1,7 +1,8 @@
-"""The broker: a lossy cache of retained messages, and everyone's connection to it.
+"""A simulated MQTT broker with retained messages and client sessions.
 
-A connection is TCP: what is under way while the wire is cut comes when it is healed, or
-is lost with the connection once somebody noticed. The broker then says the last will.
+Connections behave like TCP. A message sent while the link is down arrives when it comes
+back, or is lost if the connection times out first. The broker then publishes the
+client's last will.
 """
 
 from collections.abc import Callable
@@ -12,35 +13,35 @@ from edge.sim.kernel import Kernel
 from edge.sim.network import BROKER, Network
 
 NOTICED_AFTER = (4.0, 22.0)
-"""Seconds until a silent connection is given up: keep-alive is 15 s."""
+"""Range of seconds until a silent connection is dropped. The keep-alive is 15 s."""
 TRY_EVERY = 1.0
-"""Seconds between looks at the wire."""
+"""Seconds between checks of a client's link."""
 Receive = Callable[[str, bytes, bool], None]
-"""Topic, payload, whether it was retained."""
+"""Called with the topic, the payload and whether the message was retained."""
 
 
 @dataclass(slots=True, kw_only=True)
 class Session:
-    """One client: a device, or the hub."""
+    """The MQTT session of one client: a device or the hub."""
 
     place: str
     topics: tuple[str, ...]
     receive: Receive
     changed: Callable[[bool], None]
-    """Called when the connection begins or ends, as the client sees it."""
+    """Called when the client connects or disconnects."""
     will: tuple[str, bytes] | None = None
     is_up: bool = False
     gone_at: float | None = None
-    """When the silence will be noticed; None while the wire is whole."""
+    """When the connection will time out, or None while the link is up."""
     stuck: list[Callable[[], None]] = field(default_factory=list)
-    """What waits for the wire to be whole again."""
+    """Deliveries that wait for the link to come back."""
     last_at: float = 0.0
     epoch: int = 0
 
 
 @dataclass(slots=True, kw_only=True)
 class Broker:
-    """Retained messages by topic, and who is connected."""
+    """Holds the retained messages by topic, and the client sessions."""
 
     kernel: Kernel
     network: Network
@@ -49,24 +50,24 @@ class Broker:
     sessions: dict[str, Session] = field(default_factory=dict)
 
     def join(self, session: Session) -> None:
-        """Let a client try to connect until it `leave`s."""
+        """Keep trying to connect a client until `leave` is called."""
         self.sessions[session.place] = session
         epoch = session.epoch
 
-        def look() -> None:
+        def poll() -> None:
             if session.epoch == epoch:
-                self._look(session)
-                self.kernel.after(TRY_EVERY, look)
+                self._check_link(session)
+                self.kernel.after(TRY_EVERY, poll)
 
-        self.kernel.after(0.05 + self.rng.random() * TRY_EVERY, look)
+        self.kernel.after(0.05 + self.rng.random() * TRY_EVERY, poll)
 
     def leave(self, session: Session) -> None:
-        """End a client's part without a goodbye: it died, or its machine lost power."""
+        """Drop a client without a disconnect, as after a crash or power loss."""
         session.epoch += 1
         if session.is_up:
             after = self.rng.uniform(*NOTICED_AFTER)
             epoch = session.epoch
-            self.kernel.after(after, lambda: self._say_will(session, epoch))
+            self.kernel.after(after, lambda: self._publish_will(session, epoch))
         session.is_up = False
         session.stuck.clear()
 
@@ -76,50 +77,50 @@ class Broker:
         """Send a message; return False when there is no connection."""
         if not session.is_up:
             return False
-        self._carry(session, lambda: self._arrived(topic, payload, retain=retain))
+        self._transmit(session, lambda: self._arrived(topic, payload, retain=retain))
         return True
 
     def reconnect(self, session: Session) -> None:
-        """Let a client connect anew, so that it is told everything again."""
-        self._end(session)
+        """Force a client to reconnect, so that it gets all retained messages again."""
+        self._disconnect(session)
 
     def wipe(self) -> None:
-        """Lose the database, and start anew."""
+        """Lose all retained messages and disconnect every client."""
         self.retained.clear()
         for _, each in sorted(self.sessions.items()):
-            self._end(each)
+            self._disconnect(each)
 
-    def _look(self, session: Session) -> None:
-        is_whole = self.network.is_joined(session.place, BROKER)
+    def _check_link(self, session: Session) -> None:
+        is_link_up = self.network.is_joined(session.place, BROKER)
         now = self.kernel.now
         if not session.is_up:
-            if is_whole and self.rng.random() >= self.network.weather.loss:
-                self._begin(session)
-        elif is_whole:
+            if is_link_up and self.rng.random() >= self.network.weather.loss:
+                self._connect(session)
+        elif is_link_up:
             session.gone_at = None
             waiting, session.stuck = session.stuck, []
             for each in waiting:
-                self._carry(session, each)
+                self._transmit(session, each)
         elif session.gone_at is None:
             session.gone_at = now + self.rng.uniform(*NOTICED_AFTER)
         elif now >= session.gone_at:
-            self._end(session)
-            self._say_will(session, session.epoch)
+            self._disconnect(session)
+            self._publish_will(session, session.epoch)
 
-    def _begin(self, session: Session) -> None:
+    def _connect(self, session: Session) -> None:
         session.is_up, session.gone_at = True, None
-        session.changed(True)  # noqa: FBT003 - a word of the protocol
+        session.changed(True)  # noqa: FBT003 - a callback
         for topic, payload in sorted(self.retained.items()):
-            if _wants(session, topic):
+            if _is_subscribed(session, topic):
                 self._deliver(session, topic, payload, is_retained=True)
 
-    def _end(self, session: Session) -> None:
+    def _disconnect(self, session: Session) -> None:
         if session.is_up:
             session.is_up, session.gone_at = False, None
             session.stuck.clear()
-            session.changed(False)  # noqa: FBT003 - a word of the protocol
+            session.changed(False)  # noqa: FBT003 - a callback
 
-    def _say_will(self, session: Session, epoch: int) -> None:
+    def _publish_will(self, session: Session, epoch: int) -> None:
         is_back = session.is_up or session.epoch != epoch
         if session.will is not None and not is_back:
             self._arrived(*session.will, retain=True)
@@ -130,25 +131,25 @@ class Broker:
         elif retain:
             self.retained.pop(topic, None)
         for _, each in sorted(self.sessions.items()):
-            if each.is_up and _wants(each, topic):
+            if each.is_up and _is_subscribed(each, topic):
                 self._deliver(each, topic, payload, is_retained=False)
 
     def _deliver(
         self, session: Session, topic: str, payload: bytes, *, is_retained: bool
     ) -> None:
-        def take() -> None:
+        def receive() -> None:
             session.receive(topic, payload, is_retained)
 
-        self._carry(session, take)
+        self._transmit(session, receive)
 
-    def _carry(self, session: Session, arrive: Callable[[], None]) -> None:
-        """Bring something over a client's wire, in order, late if need be."""
-        takes = self.network.segment(session.place, BROKER)
-        if takes is None:
+    def _transmit(self, session: Session, arrive: Callable[[], None]) -> None:
+        """Deliver over a client's link in order, or queue while the link is down."""
+        latency = self.network.segment(session.place, BROKER)
+        if latency is None:
             session.stuck.append(arrive)
             return
         epoch = session.epoch
-        session.last_at = max(self.kernel.now + takes, session.last_at + 1e-6)
+        session.last_at = max(self.kernel.now + latency, session.last_at + 1e-6)
 
         def arrived() -> None:
             if session.is_up and session.epoch == epoch:
@@ -157,16 +158,16 @@ class Broker:
         self.kernel.at(session.last_at, arrived)
 
 
-def _wants(session: Session, topic: str) -> bool:
-    for each in session.topics:
-        if each == topic:
+def _is_subscribed(session: Session, topic: str) -> bool:
+    for pattern in session.topics:
+        if pattern == topic:
             return True
-        head, plus, tail = each.partition("+")
+        head, plus, tail = pattern.partition("+")
         if plus and topic.startswith(head):
             rest = topic[len(head) :].partition("/")[2]
             is_below = tail.endswith("/#") and f"/{rest}".startswith(tail[:-1])
             if tail == f"/{rest}" or (is_below and rest):
                 return True
-        if each.endswith("/#") and not plus and topic.startswith(each[:-1]):
+        if pattern.endswith("/#") and not plus and topic.startswith(pattern[:-1]):
             return True
     return False

@@ -1,7 +1,7 @@
-"""A fleet's signed documents, made from names: who is who, and what may run.
+"""Keys and signed documents of a simulated fleet.
 
-Keys follow from names, so two runs of a seed sign the same bytes. Everything else in
-the simulator judges these documents as it would judge an operator's.
+Keys are derived from names, so two runs of a seed sign the same bytes. The simulated
+hub and devices verify these documents like those of a real operator.
 """
 
 import functools
@@ -30,21 +30,21 @@ from edge.trust.ledger import fingerprint
 
 FLEET = "simulated"
 EPOCH = 1_800_000_000.0
-"""The world's wall clock when time begins: January 2027."""
+"""The wall clock time at which a simulation starts: January 2027."""
 YEAR = 365 * 86_400.0
 PORT = 7946
-"""The mesh's UDP port in here; any number would do."""
+"""The simulated mesh's UDP port. Any number would do."""
 
 
 @functools.cache
 def signing(name: str) -> SigningKey:
-    """Return the Ed25519 key of a name."""
+    """Derive the Ed25519 key for a name."""
     return SigningKey(_seed(f"sign {name}"))
 
 
 @functools.cache
 def opening(name: str) -> OpeningKey:
-    """Return the X25519 key of a name."""
+    """Derive the X25519 key for a name."""
     return OpeningKey(_seed(f"open {name}"))
 
 
@@ -55,7 +55,7 @@ def _seed(name: str) -> bytes:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Machine:
-    """One device before anything happened to it."""
+    """The fixed properties of a simulated device: name, site, hardware and keys."""
 
     name: str
     site: str
@@ -66,27 +66,25 @@ class Machine:
 
     @property
     def sign(self) -> SigningKey:
-        """Return the key it signs with."""
         return signing(self.name)
 
     @property
     def seal(self) -> OpeningKey:
-        """Return the key its secrets are sealed to."""
+        """Return the key that opens the secrets sealed for this device."""
         return opening(self.name)
 
     @property
     def id(self) -> str:
-        """Return its device id."""
         return _device(self.name)
 
     @property
     def keys(self) -> DeviceKeys:
-        """Return its public keys."""
+        """Return the device's public keys."""
         return _keys(self.name)
 
     @property
     def facts(self) -> model.Facts:
-        """Return what it says of itself."""
+        """Return the hardware facts that the device reports."""
         return model.Facts(
             architecture="amd64",
             memory=self.memory,
@@ -113,28 +111,28 @@ def _keys(name: str) -> DeviceKeys:
 
 @functools.cache
 def anchor() -> str:
-    """Return the fingerprint of the fleet's root."""
+    """Return the fingerprint of the fleet's root key."""
     return fingerprint(KeySet(keys=(signing("root").public,)))
 
 
 def machines(
     sites: Mapping[str, int], labels: Mapping[str, Mapping[str, str]] | None = None
 ) -> tuple[Machine, ...]:
-    """Return the devices of all sites: n1, n2, … through all of them."""
-    found: list[Machine] = []
+    """Return the devices of all sites, numbered n1, n2, … across the sites."""
+    specs: list[Machine] = []
     for row, (site, count) in enumerate(sites.items()):
-        for each in range(count):
-            name = f"n{len(found) + 1}"
-            address = f"10.{row}.0.{each + 10}"
-            worn = (labels or {}).get(name, {})
-            machine = Machine(name=name, site=site, address=address, labels=worn)
-            found.append(machine)
-    return tuple(found)
+        for index in range(count):
+            name = f"n{len(specs) + 1}"
+            address = f"10.{row}.0.{index + 10}"
+            own_labels = (labels or {}).get(name, {})
+            machine = Machine(name=name, site=site, address=address, labels=own_labels)
+            specs.append(machine)
+    return tuple(specs)
 
 
 @functools.cache
 def trust() -> bytes:
-    """Return root's word: one operator, one hub."""
+    """Return the signed trust document, which names one operator and one hub."""
     hub = documents.HubSite(
         key=signing("hub").public,
         url="https://hub.example:8443",
@@ -159,7 +157,7 @@ def trust() -> bytes:
 
 @functools.cache
 def voucher(site: str) -> bytes:
-    """Return what lets a site's devices in."""
+    """Return the signed enrolment voucher of a site."""
     document = Voucher(
         fleet=FLEET,
         id=f"v-{site}",
@@ -175,7 +173,7 @@ def voucher(site: str) -> bytes:
 
 @functools.cache
 def member(name: str, site: str) -> tuple[Member, bytes]:
-    """Return a device's word on who it is."""
+    """Return a device's identity document, and its signed form."""
     document = Member(
         fleet=FLEET,
         device=_device(name),
@@ -189,7 +187,7 @@ def member(name: str, site: str) -> tuple[Member, bytes]:
 
 
 def node(machine: Machine, version: int = 1, scheduling: str = "active") -> bytes:
-    """Return the operator's word on a device."""
+    """Return the operator's signed approval of a device."""
     labels = tuple(sorted(machine.labels.items()))
     return _node(machine.name, machine.site, labels, version, scheduling)
 
@@ -217,7 +215,7 @@ def _node(
 
 
 def voters(site: str, names: Iterable[str], version: int = 1) -> bytes:
-    """Return the operator's word on whose grants make a lease."""
+    """Return the signed list of the devices that vote on a site's leases."""
     return _voters(site, tuple(sorted(names)), version)
 
 
@@ -240,7 +238,7 @@ def deployment(
     *,
     together: bool = False,
 ) -> tuple[Deployment, bytes]:
-    """Return what may run."""
+    """Return a deployment document, and its signed form."""
     document = Deployment(
         fleet=FLEET,
         name=name,
@@ -254,7 +252,7 @@ def deployment(
 
 @functools.cache
 def secret(name: str, device: str) -> bytes:
-    """Return an invented value sealed to a device, by the names of both."""
+    """Return a dummy secret called ``name``, sealed for a device and signed."""
     value = SecretValue(
         fleet=FLEET,
         name=name,
@@ -276,7 +274,7 @@ def secret(name: str, device: str) -> bytes:
 
 
 def image(reference: str) -> model.Image:
-    """Return an image nobody built, for the two common architectures."""
+    """Return an image that does not really exist, for amd64 and arm64."""
     name, _, tag = reference.rpartition(":")
     digest = f"sha256:{hashlib.sha256(reference.encode()).hexdigest()}"
     platforms = tuple(
@@ -289,7 +287,6 @@ def image(reference: str) -> model.Image:
 
 
 def by_operator(document: Document) -> bytes:
-    """Return a document with the operator's signature."""
     return documents.sign(document, signing("operator"))
 
 

@@ -1,7 +1,7 @@
-"""The hub in the simulator: its real ear, decisions and messages, without a database.
+"""A simulated hub: the real intake, scheduling and publishing, without a database.
 
-What the database would bring back after a restart simply stays; what it would not
-(presence, what the broker holds) is forgotten by `restart`.
+State that the database would restore after a restart stays in memory. `restart` clears
+the rest: device presence, and what the broker is known to retain.
 """
 
 import math
@@ -26,12 +26,12 @@ from hub.rollouts import events
 from hub.store.state import State
 
 DECIDES_AFTER = 0.05
-"""Seconds that reports are gathered before places are decided."""
+"""Seconds for which reports are batched before the hub schedules."""
 
 
 @dataclass(slots=True, kw_only=True)
 class Hub:
-    """One hub and its connection to the broker."""
+    """A simulated hub and its connection to the broker."""
 
     kernel: Kernel
     broker: Broker
@@ -39,14 +39,14 @@ class Hub:
     state: State = field(init=False)
     session: Session = field(init=False)
     published: dict[str, tuple[str, ...]] = field(default_factory=dict)
-    _passed: set[str] = field(default_factory=set)
-    """Topics of which the broker kept only the end."""
-    _hearing: Hearing = field(default_factory=lambda: Hearing(counters=Counter()))
+    _partly_retained: set[str] = field(default_factory=set)
+    """Topics for which the broker retains only the last part of the documents."""
+    _intake: Hearing = field(default_factory=lambda: Hearing(counters=Counter()))
     _is_due: bool = False
     _wakes_at: float | None = None
 
     def __post_init__(self) -> None:
-        """Know nothing but the fleet's anchor."""
+        """Start with only the fleet's root fingerprint."""
         ledger = Ledger(fleet=fleet.FLEET, anchor=fleet.anchor(), counts_uses=True)
         self.state = State(hub=fleet.signing("hub").public, ledger=ledger)
         name = FleetName(fleet.FLEET)
@@ -54,7 +54,7 @@ class Hub:
             place=HUB,
             topics=(*topics.for_hub(name), topics.telemetry(name)),
             receive=self._receive,
-            changed=self._changed,
+            changed=self._on_connection,
         )
         self.broker.join(self.session)
 
@@ -64,58 +64,58 @@ class Hub:
         return fleet.EPOCH + self.kernel.now
 
     def post(self, *envelopes: bytes) -> str:
-        """Take in what an operator hands in; return why it was refused, or ""."""
-        taken = submitted.take(self.state, envelopes, self.now)
-        if taken.is_moving or taken.is_joining:
+        """Submit an operator's documents; return why they were rejected, or ""."""
+        result = submitted.take(self.state, envelopes, self.now)
+        if result.is_moving or result.is_joining:
             self.decide()
         self.publish(*self.state.ledger.names)
-        return taken.refused.problem if taken.refused else ""
+        return result.refused.problem if result.refused else ""
 
     def restart(self) -> None:
-        """Forget what only memory holds."""
+        """Clear the state that a real hub keeps only in memory."""
         self.state.presence.clear()
         self.state.listens_since = math.inf
         self.published.clear()
         self.broker.reconnect(self.session)
-        self._hearing = Hearing(counters=Counter())
+        self._intake = Hearing(counters=Counter())
 
     def decide(self) -> None:
-        """Decide and sign, as the hub's desk does."""
-        made = decision.decide(self.state, self.now)
+        """Schedule replicas, then sign and publish the results, like the real hub."""
+        result = decision.decide(self.state, self.now)
         key = fleet.signing("hub")
-        known = self.state.evidence
+        evidence = self.state.evidence
         for name, text in (
-            *events.of(self.state.rollouts, made.courses),
-            *events.stranded(known, made.evidence, made.courses),
+            *events.of(self.state.rollouts, result.courses),
+            *events.stranded(evidence, result.evidence, result.courses),
         ):
             self.trace.add(
                 Line(
                     at=self.kernel.now, kind="rollout", node=HUB, text=f"{name} {text}"
                 )
             )
-        signed = tuple(decision.sign(each, key) for each in made.documents)
-        decision.apply(self.state, made, signed)
+        signed = tuple(decision.sign(each, key) for each in result.documents)
+        decision.apply(self.state, result, signed)
         self._wake_at(self.state.decides_at)
         self.publish(*self.state.ledger.names)
 
     def publish(self, *nodes: str) -> None:
-        """Let the broker hold what these devices should find."""
+        """Update the retained messages of these devices."""
         if not self.session.is_up:
             return
         due = Due(nodes=tuple(sorted(nodes)), is_fleet_due=True)
-        wanted = wishes(self.state, due, self.now)
-        for action in retained.plan(wanted, self.published):
+        desired = wishes(self.state, due, self.now)
+        for action in retained.plan(desired, self.published):
             payload = b""
             if isinstance(action, Publish):
                 payload = envelope.bundle(each.envelope for each in action.documents)
                 if not action.is_whole:
-                    self._passed.add(action.topic)
+                    self._partly_retained.add(action.topic)
                 for part in action.passing:
                     self.broker.publish(self.session, action.topic, part, retain=False)
             self.broker.publish(self.session, action.topic, payload, retain=True)
             self.published[action.topic] = action.leaves
 
-    def _changed(self, is_up: bool) -> None:
+    def _on_connection(self, is_up: bool) -> None:
         self.published.clear()
         text = "connected to the broker" if is_up else "lost the broker"
         self.trace.add(Line(at=self.kernel.now, kind="hub", node=HUB, text=text))
@@ -127,7 +127,7 @@ class Hub:
 
     def _receive(self, topic: str, payload: bytes, is_retained: bool) -> None:
         message = Message(topic=topic, payload=payload, retain=is_retained)
-        effects = self._hearing.receive(self.state, message, self.now)
+        effects = self._intake.receive(self.state, message, self.now)
         if effects.connected:
             self._send_again(effects.connected)
         if effects.is_deciding and not self._is_due:
@@ -137,23 +137,23 @@ class Hub:
             self.publish(effects.node)
 
     def _send_again(self, node: str) -> None:
-        """Send what the broker did not keep for a device that connected anew."""
+        """Resend the parts that the broker did not retain to a reconnected device."""
         topic = topics.plan(FleetName(self.state.ledger.fleet), NodeName(node))
-        if topic in self._passed:
-            self._passed.remove(topic)
+        if topic in self._partly_retained:
+            self._partly_retained.remove(topic)
             self.published.pop(topic, None)
             self.publish(node)
 
     def _wake_at(self, at: float | None) -> None:
-        """Decide at a time, unless another was set by then."""
+        """Schedule a decision, replacing any that was scheduled before."""
 
-        def look() -> None:
+        def on_timer() -> None:
             if self._wakes_at == at:
                 self._wakes_at = None
                 self.decide()
 
         if at is not None and at != self._wakes_at:
-            self.kernel.after(max(at - self.now, DECIDES_AFTER), look)
+            self.kernel.after(max(at - self.now, DECIDES_AFTER), on_timer)
         self._wakes_at = at
 
     def _decide_due(self) -> None:

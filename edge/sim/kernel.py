@@ -1,4 +1,4 @@
-"""Virtual time: what happens next, in an order that only the seed decides."""
+"""The simulator's discrete-event loop with virtual time, and its trace."""
 
 import hashlib
 import heapq
@@ -11,29 +11,29 @@ Action = Callable[[], None]
 
 @dataclass(slots=True)
 class Kernel:
-    """A clock that jumps from event to event; events of one moment keep their order.
+    """A clock that jumps from event to event. Simultaneous events keep their order.
 
-    Nothing is ever cancelled: whoever asked for an event recognises that it is stale.
+    Events are never cancelled; a callback has to check whether it is stale.
     """
 
     seed: int
     now: float = 0.0
     events: int = 0
-    """How many were performed so far."""
+    """The number of events processed so far."""
     _heap: list[tuple[float, int, Action]] = field(default_factory=list)
     _count: int = 0
 
     def at(self, when: float, action: Action) -> None:
-        """Perform ``action`` at a time; one in the past is performed next."""
+        """Schedule ``action`` at a time. A time in the past means next."""
         self._count += 1
         heapq.heappush(self._heap, (max(when, self.now), self._count, action))
 
     def after(self, seconds: float, action: Action) -> None:
-        """Perform ``action`` after so many seconds."""
+        """Schedule ``action`` after a delay."""
         self.at(self.now + seconds, action)
 
     def run(self, until: float) -> None:
-        """Perform what happens up to ``until``, and let time pass to there."""
+        """Process all events up to ``until``, and advance the clock to that time."""
         heap = self._heap
         while heap and heap[0][0] <= until:
             self.now, _, action = heapq.heappop(heap)
@@ -42,13 +42,13 @@ class Kernel:
         self.now = until
 
     def random(self, purpose: str) -> Random:
-        """Return a generator of its own: one draw more changes nothing elsewhere."""
-        return Random(f"{self.seed} {purpose}")  # noqa: S311 - a game, not a secret
+        """Return a separate generator per purpose, so that draws stay independent."""
+        return Random(f"{self.seed} {purpose}")  # noqa: S311 - not for security
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Line:
-    """One thing that happened, for people and for programs."""
+    """One event in a simulation's timeline."""
 
     at: float
     kind: str
@@ -60,22 +60,22 @@ class Line:
 
 @dataclass(slots=True)
 class Trace:
-    """What happened, in order; ``digest`` stands for all of it, datagrams included."""
+    """A simulation's timeline, and a digest of everything added to the trace."""
 
     lines: list[Line] = field(default_factory=list)
     _hash: "hashlib._Hash" = field(default_factory=hashlib.sha256)
 
     def note(self, at: float, text: str) -> None:
-        """Count something that nobody wants to read."""
+        """Include an event in the digest, but not in the timeline."""
         self._hash.update(b"%.6f %s\n" % (at, text.encode()))
 
     def add(self, line: Line) -> None:
-        """Keep something that people want to read."""
-        said = f"{line.kind} {line.node} {line.slot} {line.term} {line.text}"
-        self.note(line.at, said)
+        """Add an event to the timeline and the digest."""
+        text = f"{line.kind} {line.node} {line.slot} {line.term} {line.text}"
+        self.note(line.at, text)
         self.lines.append(line)
 
     @property
     def digest(self) -> str:
-        """Return the identity of everything so far."""
+        """Return a hash of the trace so far."""
         return self._hash.hexdigest()[:16]

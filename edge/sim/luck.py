@@ -1,4 +1,4 @@
-"""Lets faults happen to a world, and ends them."""
+"""Start and end the faults of a scenario in a running simulation."""
 
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
@@ -14,20 +14,20 @@ from edge.sim.watch import Watch
 from node.failover.saved import MEMORY
 
 BACKUPS_AT = (3.0, 14.0)
-"""When the disks are copied that a fault puts back: before and after the deploy."""
+"""When disks are backed up for the old-disk fault: before and after the deploy."""
 DAMAGED = b"\0damaged"
 BOOT_TAKES = (2.0, 6.0)
-"""Seconds from power to the start of the daemon."""
+"""Range from power-on to the start of the daemon."""
 STALL_EVERY = 0.5
-"""Seconds between stalls of a busy processor, on average."""
+"""Mean seconds between stalls on a device with a busy CPU."""
 STALL_MAX = 0.3
 MOVES_BY, ADDRESSES = 120, 240
-"""How far an address moves, within how many: the second move is back."""
+"""An address change adds the step modulo the count, so a second one undoes it."""
 
 
 @dataclass(slots=True, kw_only=True)
 class Luck:
-    """Everything that goes wrong."""
+    """Injects a scenario's faults at their scheduled times."""
 
     kernel: Kernel
     network: Network
@@ -35,14 +35,14 @@ class Luck:
     operator: Operator
     watch: Watch
     weather: Weather
-    """How the wires are when nothing is wrong with them."""
+    """The quality of the network while no fault affects it."""
     say: Callable[[str, str, str], None]
-    """Kind, device, text: for the timeline."""
+    """Adds a kind, a device name and a text to the timeline."""
 
     def come(self, faults: Iterable[Fault], busy: Iterable[str]) -> None:
-        """Put into the calendar what is to happen."""
+        """Schedule the faults, the stalls of ``busy`` devices and the disk backups."""
         for each in faults:
-            self._arrange(each)
+            self._schedule_fault(each)
         for name in busy:
             self._stall(self._nodes[name])
         for at in BACKUPS_AT:
@@ -52,7 +52,7 @@ class Luck:
     def _nodes(self) -> Mapping[str, Node]:
         return self.operator.nodes
 
-    def _arrange(self, fault: Fault) -> None:
+    def _schedule_fault(self, fault: Fault) -> None:
         self.kernel.at(fault.at, lambda: self._begin(fault))
         if fault.until is not None:
             self.kernel.at(fault.until, lambda: self._end(fault))
@@ -60,32 +60,32 @@ class Luck:
     def _begin(self, fault: Fault) -> None:
         if fault.kind not in {"kill", "suspend", "old-disk"}:
             self.say(f"fault {fault.kind}", fault.node, fault.text or fault.kind)
-        begin = self._on_node(fault) if fault.node else self._on_world(fault)
+        begin = self._device_fault(fault) if fault.node else self._global_fault(fault)
         begin()
 
-    def _on_node(self, fault: Fault) -> Callable[[], None]:
+    def _device_fault(self, fault: Fault) -> Callable[[], None]:
         node = self._nodes[fault.node]
         until = fault.until if fault.until is not None else float("inf")
-        found: dict[str, Callable[[], None]] = {
+        actions: dict[str, Callable[[], None]] = {
             "kill": lambda: self._kill(node, fault),
             "old-disk": lambda: self._kill(node, fault),
             "crash": node.end,
             "pause": lambda: node.freeze(until),
             "suspend": lambda: self._suspend(node, until),
-            "clock": lambda: setattr(node, "clock_is_off", fault.value),
+            "clock": lambda: setattr(node, "clock_offset", fault.value),
             "full": lambda: setattr(node.disk, "is_full", True),
             "address": lambda: self._move(node),
             "leave": lambda: node.daemon.leave() if node.daemon else None,
             "stop": lambda: self._stop(node),
         }
-        return found[fault.kind]
+        return actions[fault.kind]
 
-    def _on_world(self, fault: Fault) -> Callable[[], None]:
+    def _global_fault(self, fault: Fault) -> Callable[[], None]:
         match fault.kind:
             case "cut":
                 return lambda: self.network.cut(fault.pairs)
             case "weather":
-                return lambda: setattr(self.network, "weather", self._weather(fault))
+                return lambda: self._set_packet_loss(fault)
             case "wipe":
                 return self.broker.wipe
             case "restart":
@@ -102,10 +102,10 @@ class Luck:
             case "crash" if node is not None:
                 node.start()
             case "suspend" if node is not None:
-                self.network.heal(network.around(node.name, self._everywhere))
+                self.network.heal(network.around(node.name, self._all_hosts))
                 node.wake()
             case "clock" if node is not None:
-                node.clock_is_off = 0.0
+                node.clock_offset = 0.0
             case "full" if node is not None:
                 node.disk.is_full = False
             case "cut":
@@ -119,26 +119,26 @@ class Luck:
     def _kill(self, node: Node, fault: Fault) -> None:
         node.kill()
         if fault.kind == "old-disk":
-            self._spoil(node)
+            self._damage_disk(node)
             self.watch.restored(node)
 
-    def _spoil(self, node: Node) -> None:
-        """Put an old disk back, or damage what failover remembered on this one."""
-        found = [*node.backups, None]
-        backup = self.kernel.random(f"spoil {node.name} {node.starts}").choice(found)
+    def _damage_disk(self, node: Node) -> None:
+        """Restore an old backup, or corrupt the failover state on the disk."""
+        choices = [*node.backups, None]
+        backup = self.kernel.random(f"spoil {node.name} {node.starts}").choice(choices)
         if backup is None:
             node.disk.content.files[MEMORY] = DAMAGED
-            node.say("old-disk", "forgets who holds what: the file is damaged")
+            node.say("old-disk", "loses its failover state: the file is damaged")
         else:
             node.disk.restore(backup)
-            node.say("old-disk", "gets a disk from an old backup")
+            node.say("old-disk", "has its disk restored from an old backup")
 
     def _boot(self, node: Node) -> None:
-        takes = self.kernel.random(f"boot {node.name} {node.starts}")
-        self.kernel.after(takes.uniform(*BOOT_TAKES), node.boot)
+        rng = self.kernel.random(f"boot {node.name} {node.starts}")
+        self.kernel.after(rng.uniform(*BOOT_TAKES), node.boot)
 
     def _suspend(self, node: Node, until: float) -> None:
-        self.network.cut(network.around(node.name, self._everywhere))
+        self.network.cut(network.around(node.name, self._all_hosts))
         node.sleep(until)
 
     def _move(self, node: Node) -> None:
@@ -149,12 +149,13 @@ class Luck:
         for container in sorted(node.containers.running)[:1]:
             node.containers.crash(container)
 
-    def _weather(self, fault: Fault) -> Weather:
-        now = self.weather
-        return Weather(loss=fault.value, delay=now.delay, jitter=now.jitter)
+    def _set_packet_loss(self, fault: Fault) -> None:
+        self.network.weather = Weather(
+            loss=fault.value, delay=self.weather.delay, jitter=self.weather.jitter
+        )
 
     @property
-    def _everywhere(self) -> list[str]:
+    def _all_hosts(self) -> list[str]:
         return [*sorted(self._nodes), network.HUB, network.BROKER]
 
     def _back_up(self) -> None:

@@ -1,8 +1,8 @@
-"""Wires between places: loss, delay, jitter, cuts in one direction or both.
+"""A simulated network with loss, delay, jitter, and one-way or two-way partitions.
 
-Places are devices and two ends that are none: `HUB` and `BROKER`. A datagram is lost or
-arrives late; jitter reorders. A stream (TCP, which MQTT runs over) loses nothing while
-it stands: what the wire loses comes later.
+Its hosts are the devices, `HUB` and `BROKER`. A datagram is lost or delayed, and jitter
+reorders datagrams. A TCP stream, which MQTT uses, loses nothing while it is connected:
+lost segments are retransmitted and arrive late.
 """
 
 from collections import Counter
@@ -15,21 +15,21 @@ HUB, BROKER = "hub", "broker"
 Pair = tuple[str, str]
 
 RETRANSMIT = 0.25
-"""Seconds a stream waits before it sends again what was lost; it doubles."""
+"""Seconds before TCP resends a lost segment. It doubles with each attempt."""
 TRIES = 6
-"""A stream that lost a segment so often is as good as cut."""
+"""After this many losses of one segment, the stream is effectively cut."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Weather:
-    """How bad the wires are, for everyone alike."""
+    """Packet loss, delay and jitter, which apply to all links alike."""
 
     loss: float = 0.0
-    """Of a hundred datagrams, the share that never arrives: 0.2 is 20 %."""
+    """The fraction of datagrams that are lost: 0.2 is 20 %."""
     delay: float = 0.0004
-    """Seconds one way on a LAN."""
+    """One-way delay in seconds. The default is that of a LAN."""
     jitter: float = 0.0004
-    """Seconds that may come on top, evenly drawn: reorders when it is large."""
+    """Maximum extra delay in seconds, drawn uniformly. Large values reorder."""
 
 
 CLEAN = Weather()
@@ -37,70 +37,69 @@ CLEAN = Weather()
 
 @dataclass(slots=True)
 class Network:
-    """Who can send to whom at this moment, and how long it takes."""
+    """Decides whether a packet arrives, and after what delay."""
 
     rng: Random
     weather: Weather = CLEAN
     cuts: Counter[Pair] = field(default_factory=Counter)
-    """How many faults cut a direction: it is whole when the last one is healed."""
+    """The number of faults that cut each link. It works again when all are healed."""
     sent: Counter[str] = field(default_factory=Counter)
-    """Bytes of datagrams by sender."""
+    """Datagram bytes sent, by host."""
 
     def cut(self, pairs: Iterable[Pair]) -> None:
-        """Cut directions."""
+        """Cut these directed links."""
         for pair in pairs:
             self.cuts[pair] += 1
 
     def heal(self, pairs: Iterable[Pair]) -> None:
-        """Undo one earlier `cut` of the same directions."""
+        """Undo one earlier `cut` of the same links."""
         for pair in pairs:
             self.cuts[pair] -= 1
             if self.cuts[pair] <= 0:
                 del self.cuts[pair]
 
     def is_open(self, source: str, target: str) -> bool:
-        """Return whether anything gets from one place to another."""
+        """Return whether packets can get from ``source`` to ``target``."""
         return (source, target) not in self.cuts
 
     def is_joined(self, one: str, other: str) -> bool:
-        """Return whether a connection both ways can stand."""
+        """Return whether packets pass in both directions."""
         return self.is_open(one, other) and self.is_open(other, one)
 
     def datagram(self, source: str, target: str, size: int) -> float | None:
-        """Return after how many seconds a datagram arrives, None if it never does."""
+        """Return a datagram's delay in seconds, or None if it is lost."""
         self.sent[source] += size
         if self.cuts and (source, target) in self.cuts:
             return None
-        weather = self.weather
-        if weather.loss and self.rng.random() < weather.loss:
+        quality = self.weather
+        if quality.loss and self.rng.random() < quality.loss:
             return None
-        return weather.delay + self.rng.random() * weather.jitter
+        return quality.delay + self.rng.random() * quality.jitter
 
     def segment(self, source: str, target: str) -> float | None:
-        """Return after how many seconds a stream delivers; None: it is broken."""
+        """Return a TCP segment's delay in seconds, or None if the link is cut."""
         if not self.is_joined(source, target):
             return None
         waited = 0.0
-        for each in range(TRIES):
+        for attempt in range(TRIES):
             if self.rng.random() >= self.weather.loss:
-                late = self.weather.delay + self.rng.random() * self.weather.jitter
-                return waited + late
-            waited += RETRANSMIT * 2**each
+                delay = self.weather.delay + self.rng.random() * self.weather.jitter
+                return waited + delay
+            waited += RETRANSMIT * 2**attempt
         return waited
 
 
 def both(pairs: Iterable[Pair]) -> tuple[Pair, ...]:
-    """Return each pair in both directions."""
     return tuple(sorted({p for a, b in pairs for p in ((a, b), (b, a))}))
 
 
-def around(place: str, others: Iterable[str]) -> tuple[Pair, ...]:
-    """Return everything between a place and all others."""
-    return both((place, each) for each in others if each != place)
+def around(host: str, others: Iterable[str]) -> tuple[Pair, ...]:
+    """Return the links between one host and all others, in both directions."""
+    return both((host, each) for each in others if each != host)
 
 
 def split(*groups: Iterable[str]) -> tuple[Pair, ...]:
-    """Return what lies between groups; inside a group all is well."""
+    """Return the links between the groups, but not those within a group."""
     sides = [tuple(group) for group in groups]
     return tuple(
         sorted(
@@ -110,35 +109,35 @@ def split(*groups: Iterable[str]) -> tuple[Pair, ...]:
 
 
 def halves(nodes: list[str], rng: Random) -> tuple[Pair, ...]:
-    """Return a cut through the middle, the larger side by one at most."""
-    mixed = rng.sample(nodes, len(nodes))
+    """Return the links to cut to split the devices into two random halves."""
+    shuffled = rng.sample(nodes, len(nodes))
     middle = (len(nodes) + rng.randrange(2)) // 2 or 1
-    return split(mixed[:middle], mixed[middle:])
+    return split(shuffled[:middle], shuffled[middle:])
 
 
 def ring(nodes: list[str], rng: Random) -> tuple[Pair, ...]:
-    """Return all but the wires of a ring: each hears two neighbours."""
-    mixed = rng.sample(nodes, len(nodes))
-    following = zip(mixed, [*mixed[1:], mixed[0]], strict=True)
-    kept = set(both(following))
-    return tuple(each for each in _all(nodes) if each not in kept)
+    """Return the links to cut so that each device reaches only two neighbours."""
+    shuffled = rng.sample(nodes, len(nodes))
+    following = zip(shuffled, [*shuffled[1:], shuffled[0]], strict=True)
+    ring_links = set(both(following))
+    return tuple(each for each in _all_links(nodes) if each not in ring_links)
 
 
 def bridge(nodes: list[str], rng: Random) -> tuple[Pair, ...]:
-    """Return two halves that share one device which hears both."""
-    mixed = rng.sample(nodes, len(nodes))
+    """Return the links to cut so that only one device reaches both halves."""
+    shuffled = rng.sample(nodes, len(nodes))
     middle = len(nodes) // 2
-    return split(mixed[1 : middle + 1], mixed[middle + 1 :])
+    return split(shuffled[1 : middle + 1], shuffled[middle + 1 :])
 
 
 def star(nodes: list[str], rng: Random) -> tuple[Pair, ...]:
-    """Return all but the wires of one device in the centre."""
+    """Return the links to cut so that only those of one central device remain."""
     centre = rng.choice(nodes)
-    return tuple(each for each in _all(nodes) if centre not in each)
+    return tuple(each for each in _all_links(nodes) if centre not in each)
 
 
 SHAPES = {"halves": halves, "ring": ring, "bridge": bridge, "star": star}
 
 
-def _all(nodes: list[str]) -> Iterator[Pair]:
+def _all_links(nodes: list[str]) -> Iterator[Pair]:
     return permutations(sorted(nodes), 2)

@@ -1,4 +1,4 @@
-"""The operator: signs the fleet into being, deploys, and names voters."""
+"""The simulated operator, who creates the fleet, deploys and appoints voters."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
@@ -11,21 +11,21 @@ from edge.sim.hub import Hub
 from edge.sim.scenario.scenario import Scenario
 
 DEPLOYS_AT = 4.0
-"""When the operator deploys: all devices are there by then."""
+"""The simulated second of the deploy. All devices are online by then."""
 
 
 @dataclass(slots=True, kw_only=True)
 class Operator:
-    """Whoever holds the keys."""
+    """Signs documents with the operator's key and submits them to the hub."""
 
     scenario: Scenario
     hub: Hub
     nodes: Mapping[str, Node]
     _voters: dict[str, int] = field(default_factory=dict)
-    """Site → version of its voters."""
+    """Site → version of its voter list."""
 
     def introduce(self, signed: dict[tuple[str, int], Deployment]) -> None:
-        """Hand in what operators and devices signed before the world began."""
+        """Submit the fleet's initial documents, and schedule the deploy."""
         post = self._post
         post(fleet.trust())
         for site in self.scenario.sites:
@@ -34,8 +34,8 @@ class Operator:
             post(fleet.member(node.name, node.machine.site)[1])
             post(fleet.node(node.machine))
         for site in self.scenario.sites:
-            here = [n.name for n in self.nodes.values() if n.machine.site == site]
-            self._name_voters(site, self.scenario.voters.get(site, tuple(here)))
+            local = [n.name for n in self.nodes.values() if n.machine.site == site]
+            self._set_voters(site, self.scenario.voters.get(site, tuple(local)))
         self.hub.kernel.at(DEPLOYS_AT, lambda: self._deploy_all(signed))
 
     def _deploy_all(self, signed: dict[tuple[str, int], Deployment]) -> None:
@@ -47,38 +47,42 @@ class Operator:
             self._post(data)
 
     def _seal(self, name: str, workloads: tuple[Workload, ...]) -> None:
-        """Seal what the workloads ask for to every device."""
-        short = sorted({each for one in workloads for each in one.secrets})
-        for each in short:
+        """Seal the workloads' secrets for every device."""
+        names = sorted(
+            {secret for workload in workloads for secret in workload.secrets}
+        )
+        for secret in names:
             for node in sorted(self.nodes):
-                self._post(fleet.secret(f"{name}/{each}", node))
+                self._post(fleet.secret(f"{name}/{secret}", node))
 
-    def _name_voters(self, site: str, names: tuple[str, ...]) -> None:
+    def _set_voters(self, site: str, names: tuple[str, ...]) -> None:
         version = self._voters.get(site, 0) + 1
         self._voters[site] = version
         self._post(fleet.voters(site, names, version))
 
     def change_voters(self, site: str, name: str) -> None:
-        """Let a device vote that did not, or not any more, as `edgectl site voters`.
+        """Add a device to the voters or remove it, as `edgectl site voters` does.
 
-        A majority of those who vote now must hold the version that says so.
+        Nothing changes unless a majority of the voters has the current voter list.
         """
-        held = self.hub.state.ledger.voters[site]
+        current = self.hub.state.ledger.voters[site]
         names_of = {each.machine.id: name for name, each in self.nodes.items()}
-        told = [self._holds(each, held.version) for each in held.voters]
-        names = {names_of[each] for each in held.voters} ^ {name}
-        if names and 2 * sum(told) > len(told):
-            self._name_voters(site, tuple(sorted(names)))
+        confirmed = [
+            self._has_voter_list(each, current.version) for each in current.voters
+        ]
+        names = {names_of[each] for each in current.voters} ^ {name}
+        if names and 2 * sum(confirmed) > len(confirmed):
+            self._set_voters(site, tuple(sorted(names)))
 
-    def _holds(self, device: str, version: int) -> bool:
-        """Return whether a device reported a version of its site's voters."""
-        heard = self.hub.state.heard.get(device)
-        held = heard.report.held if heard else ()
+    def _has_voter_list(self, device: str, version: int) -> bool:
+        """Return whether a device has reported this version of the voter list."""
+        latest = self.hub.state.heard.get(device)
+        streams = latest.report.held if latest else ()
         return any(
             each.stream.startswith("voters/") and each.version >= version
-            for each in held
+            for each in streams
         )
 
     def _post(self, data: bytes) -> None:
         problem = self.hub.post(data)
-        assert not problem, problem  # noqa: S101 - a slip of the simulator's own
+        assert not problem, problem  # noqa: S101 - a bug in the simulator

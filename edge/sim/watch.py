@@ -1,6 +1,6 @@
-"""What is checked while a world plays: nothing goes back, nothing grows without end.
+"""Check device state during a simulation: versions never go back, memory is bounded.
 
-`edge.sim.verdict.laws` judges what ran; this remembers what devices believed.
+`edge.sim.results.invariants` checks the containers that ran, after the simulation.
 """
 
 from dataclasses import dataclass, field
@@ -13,16 +13,16 @@ from node.failover import owners
 from node.failover.saved import MEMORY
 
 STREAMS_MAX = 200
-"""Documents on a disk of a fleet this small."""
+"""Limit on the documents on one disk, for a fleet this small."""
 QUESTIONS_MAX = 400
-"""Pings that wait for a late answer: some seconds' worth."""
+"""Limit on the pings that await a reply: a few seconds' worth."""
 RUMOURS_MAX = 64
-"""For each device: its slots, its beat, its goodbye."""
+"""Limit per device, which gossips its slots, its heartbeat and its departure."""
 
 
 @dataclass(slots=True)
 class Watch:
-    """What was seen so far, and what was wrong with it."""
+    """Remembers the highest versions and terms seen, and collects violations."""
 
     signed: dict[tuple[str, int], Deployment] = field(default_factory=dict)
     """Every deployment that was ever signed."""
@@ -31,58 +31,61 @@ class Watch:
     _terms: dict[str, dict[str, int]] = field(default_factory=dict)
 
     def restored(self, node: Node) -> None:
-        """Hear that a disk is an old one: what it forgot, it may."""
+        """Reset a device's history: with an old disk, its versions may go back."""
         self._counters.pop(node.name, None)
         self._terms.pop(node.name, None)
 
     def started(self, node: Node) -> None:
-        """Look at a daemon that just read its disk."""
+        """Check a daemon that has just loaded its disk."""
         self.look(node)
 
     def look(self, node: Node) -> None:
-        """Compare with what was seen before."""
+        """Compare a device's state with its earlier state."""
         if node.daemon is None:
             return
-        self._look_at_streams(node)
-        self._look_at_terms(node)
-        self._look_at_sizes(node)
+        self._check_versions(node)
+        self._check_terms(node)
+        self._check_sizes(node)
 
-    def _look_at_streams(self, node: Node) -> None:
-        assert node.daemon is not None  # noqa: S101 - `look` asked
+    def _check_versions(self, node: Node) -> None:
+        assert node.daemon is not None  # noqa: S101 - checked by the caller
         seen = self._counters.setdefault(node.name, {})
         for stream, head in node.daemon.agent.ledger.heads.items():
             before = seen.get(stream)
             if before is not None and head.counter < before:
-                self._say(node, f"{stream} went back from {before} to {head.counter}")
+                self._report(
+                    node, f"{stream} went back from {before} to {head.counter}"
+                )
             seen[stream] = head.counter
 
-    def _look_at_terms(self, node: Node) -> None:
-        """Terms that are on the disk, which is before anything acts on them."""
+    def _check_terms(self, node: Node) -> None:
+        """Check the terms on the disk, where they are before anything acts on them."""
         content = node.disk.file(MEMORY)
         saved = _read(content)
         seen = self._terms.setdefault(node.name, {})
         for slot, owner in saved.owners.items():
             if owner.term < seen.get(slot, 0):
-                self._say(node, f"the term of {slot} went back to {owner.term}")
+                self._report(node, f"the term of {slot} went back to {owner.term}")
             seen[slot] = owner.term
 
-    def _look_at_sizes(self, node: Node) -> None:
-        assert node.daemon is not None  # noqa: S101 - `look` asked
-        machine = node.daemon.mesh.machine
-        rumours = max(
-            (len(tuple(machine.rumours.of(d))) for d in machine.neighbours), default=0
+    def _check_sizes(self, node: Node) -> None:
+        assert node.daemon is not None  # noqa: S101 - checked by the caller
+        membership = node.daemon.mesh.machine
+        entries = max(
+            (len(tuple(membership.rumours.of(d))) for d in membership.neighbours),
+            default=0,
         )
         sizes = {
             "streams": (len(node.disk.content.envelopes), STREAMS_MAX),
-            "questions": (len(machine.probing.questions), QUESTIONS_MAX),
-            "rumours of a device": (rumours, RUMOURS_MAX),
+            "pending pings": (len(membership.probing.questions), QUESTIONS_MAX),
+            "gossip entries": (entries, RUMOURS_MAX),
             "events": (len(node.daemon.agent.journal.events), KEPT),
         }
-        for what, (size, most) in sizes.items():
-            if size > most:
-                self._say(node, f"{size} {what}, at most {most} are due")
+        for name, (size, limit) in sizes.items():
+            if size > limit:
+                self._report(node, f"{size} {name}, but the limit is {limit}")
 
-    def _say(self, node: Node, text: str) -> None:
+    def _report(self, node: Node, text: str) -> None:
         now = node.around.kernel.now
         self.broken.append(f"{node.name} at {now:.3f} s: {text}")
 

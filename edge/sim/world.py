@@ -1,6 +1,6 @@
-"""A whole world: fleet, hub, broker, wires, and what goes wrong with them.
+"""A complete simulation: devices, hub, broker, network and faults.
 
-The same `Scenario` gives the same trace, whatever else this process did before.
+The same `Scenario` gives the same trace, whatever this process did before.
 """
 
 from collections.abc import Callable
@@ -27,7 +27,7 @@ LOOK_EVERY = 10.0
 
 @dataclass(slots=True)
 class World:
-    """A scenario that is played."""
+    """A running scenario, with all its simulated parts."""
 
     scenario: Scenario
     kernel: Kernel = field(init=False)
@@ -41,7 +41,7 @@ class World:
     watch: Watch = field(default_factory=Watch)
 
     def __post_init__(self) -> None:
-        """Build everything; nothing happens before `run`."""
+        """Build all parts. Nothing happens until `run` is called."""
         scenario = self.scenario
         self.kernel = Kernel(seed=scenario.seed)
         self.network = Network(
@@ -57,7 +57,7 @@ class World:
         rng = self.kernel.random("world")
         for _, node in sorted(self.nodes.items()):
             self.kernel.at(rng.random() * BOOTS_WITHIN, node.boot)
-        luck = Luck(
+        injector = Luck(
             kernel=self.kernel,
             network=self.network,
             broker=self.broker,
@@ -66,61 +66,63 @@ class World:
             weather=scenario.weather,
             say=self.say,
         )
-        luck.come(scenario.faults, scenario.busy)
-        self._look()
+        injector.come(scenario.faults, scenario.busy)
+        self._check_devices()
 
     def run(self, until: float | None = None) -> "World":
-        """Let time pass."""
+        """Advance the simulation to ``until``, by default the scenario's end."""
         self.kernel.run(self.scenario.lasts if until is None else until)
         return self
 
     @property
     def slots(self) -> tuple[str, ...]:
-        """Return every slot that always runs and belongs to no device."""
+        """Return the slots of long-running replicas that are not tied to a device."""
         return self._slots(lambda each: each.run is None)
 
     @property
     def jobs(self) -> tuple[str, ...]:
-        """Return the slots of work that is run once for each version.
+        """Return the slots of the jobs that run once per revision.
 
-        Steps are not: they may be passed over.
+        Workflow steps are left out, because they may be skipped.
         """
         return self._slots(lambda e: bool(e.run and e.run.is_once and not e.needs))
 
-    def _slots(self, is_meant: Callable[[Workload], bool]) -> tuple[str, ...]:
-        found: list[str] = []
+    def _slots(self, matches: Callable[[Workload], bool]) -> tuple[str, ...]:
+        slots: list[str] = []
         for name, workloads in sorted(self.scenario.deployments.items()):
-            for each in filter(is_meant, workloads):
-                numbers = range(1, each.replicas + 1)
-                found += [numbered_slot(name, each.name, index) for index in numbers]
-                if each.every == slot_kinds.SITE:
-                    sites = each.sites or sorted(self.scenario.sites)
-                    found += [site_slot(name, each.name, site) for site in sites]
-        return tuple(found)
+            for workload in filter(matches, workloads):
+                numbers = range(1, workload.replicas + 1)
+                slots += [
+                    numbered_slot(name, workload.name, index) for index in numbers
+                ]
+                if workload.every == slot_kinds.SITE:
+                    sites = workload.sites or sorted(self.scenario.sites)
+                    slots += [site_slot(name, workload.name, site) for site in sites]
+        return tuple(slots)
 
     def say(self, kind: str, node: str, text: str) -> None:
-        """Put something into the timeline."""
+        """Add a line to the timeline."""
         self.trace.add(Line(at=self.kernel.now, kind=kind, node=node, text=text))
 
     def _build(self) -> None:
-        made = fleet.machines(self.scenario.sites, self.scenario.labels)
+        specs = fleet.machines(self.scenario.sites, self.scenario.labels)
         self.around = Around(
             kernel=self.kernel,
             network=self.network,
             broker=self.broker,
             trace=self.trace,
             record=self.record,
-            names={each.id: each.name for each in made},
+            names={spec.id: spec.name for spec in specs},
             failures=self.scenario.failures,
         )
-        for each in made:
-            checked = self.watch.started
-            self.nodes[each.name] = Node(
-                machine=each, around=self.around, checked=checked
+        for spec in specs:
+            on_start = self.watch.started
+            self.nodes[spec.name] = Node(
+                machine=spec, around=self.around, checked=on_start
             )
 
-    def _look(self) -> None:
-        """Let the watch see everybody, now and then."""
+    def _check_devices(self) -> None:
+        """Let the monitor check every device, and schedule the next check."""
         for _, node in sorted(self.nodes.items()):
             self.watch.look(node)
-        self.kernel.after(LOOK_EVERY, self._look)
+        self.kernel.after(LOOK_EVERY, self._check_devices)

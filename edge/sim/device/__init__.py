@@ -1,1 +1,1 @@
-"""Open this to change what stands in for a real device in a simulated fleet."""
+"""A simulated device: its daemon, disk, container runtime, mesh and uplink."""

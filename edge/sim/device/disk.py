@@ -1,9 +1,9 @@
-"""A device's disk in memory: what was fsynced stays, what was not may be gone.
+"""A simulated disk, on which only fsynced writes are sure to survive a power loss.
 
-`Disk` keeps the device's documents as `node.device.store.Store` does and judges them
-again at every start. What a daemon writes beside that goes through `save`: it is safe
-only when the flash has taken it (`Disk.settle`); a power cut before that loses it or
-keeps it, as the seed has it, and the daemon must not have acted on it.
+`SimDisk` stores the device's documents like the real store, and verifies them again at
+every start. Other files are written with `write_unsynced` and are durable only after
+`SimDisk.fsync`. A power loss before that keeps or loses each one at random, so the
+daemon must not have acted on it yet.
 """
 
 from collections import deque
@@ -25,72 +25,70 @@ NOWHERE = Path("/simulated")
 
 @dataclass(slots=True, kw_only=True)
 class Content:
-    """Everything on a disk at one moment."""
+    """A snapshot of everything on a simulated disk."""
 
     envelopes: dict[str, tuple[Document, bytes]] = field(default_factory=dict)
-    """Name of the file → the document in it, and its envelope."""
+    """File name → the document in it, and its signed envelope."""
     heads: dict[str, Head] = field(default_factory=dict)
     floor: float = 0.0
     places: tuple[model.ReplicaPlace, ...] = ()
     trials: bytes = b""
     boots: int = 0
     files: dict[str, bytes] = field(default_factory=dict)
-    """What was written with `Disk.save`, and is safe."""
+    """The durable files other than documents."""
 
 
 class Disk(Store):
-    """Implements `node.device.store.Store` without files."""
+    """The device's document store, implemented in memory."""
 
     def __init__(self, rng: Random) -> None:
-        """Begin empty."""
         super().__init__(NOWHERE)
         self.rng = rng
         self.content = Content()
         self.is_full = False
         self.wet: dict[str, bytes] = {}
-        """Written, and not yet safe."""
+        """Files that were written but are not durable yet."""
 
     def snapshot(self) -> Content:
-        """Return a copy to be put back one day, as from an old backup."""
+        """Return a copy of the contents, to be restored later as an old backup."""
         return deepcopy(self.content)
 
     def restore(self, old: Content) -> None:
-        """Replace everything by what was there once.
+        """Replace the contents with a snapshot, but keep the boot counter.
 
-        But for the number of starts: a device that counts one twice is an alarm, and
-        waits for an operator (`hub.keys.enrolment`).
+        A repeated boot number makes the hub raise an alert and wait for an operator.
         """
         boots, self.content = self.content.boots, deepcopy(old)
         self.content.boots = boots
 
     def save(self, name: str, data: bytes) -> None:
-        """Write a file; it is safe after `settle`. Raises `StoreError` when full."""
-        self._need_room()
+        """Write a file without fsync. Raises `StoreError` if the disk is full."""
+        self._require_space()
         self.wet[name] = data
 
     def put(self, name: str, data: bytes) -> None:
-        """Write a file, and wait until it is safe. Raises `StoreError` when full."""
-        self._need_room()
+        """Write a file durably. Raises `StoreError` if the disk is full."""
+        self._require_space()
         self.content.files[name] = data
 
     def settle(self) -> None:
-        """The flash has taken everything."""
+        """Make all written files durable."""
         self.content.files.update(self.wet)
         self.wet.clear()
 
     def power_cut(self) -> None:
-        """What was under way is there or not."""
+        """Keep or lose each unsynced file at random."""
         for name, data in sorted(self.wet.items()):
             if self.rng.random() < 0.5:  # noqa: PLR2004 - as likely as not
                 self.content.files[name] = data
         self.wet.clear()
 
     def file(self, name: str) -> bytes:
-        """Return what is in a file that is safe, b"" when there is none."""
+        """Return a durable file's content, or b"" if it does not exist."""
         return self.content.files.get(name, b"")
 
     def load(self, ledger: Ledger) -> None:
-        """Judge everything stored again and tell ``ledger``."""
+        """Verify all stored documents again and record them in ``ledger``."""
         self.damaged, self.mended, self.missing = [], [], set()
         self.early = set()
         stored = self.content.envelopes
@@ -106,14 +104,14 @@ class Disk(Store):
                 self.missing.add(stream)
 
     def sweep(self) -> None:
-        """Nothing is ever left half-written here."""
+        """Do nothing: a simulated disk has no temporary files."""
 
     def keep(self, verdicts: Iterable[Accepted | Known], ledger: Ledger) -> None:
-        """Write new documents and the counters, all of them or none."""
+        """Write new documents and their counters atomically."""
         written = [each for each in verdicts if self._is_wanted(each)]
         if not written:
             return
-        self._need_room()
+        self._require_space()
         for each in written:
             self._note_box(each.document)
             name = _name(each.document)
@@ -126,29 +124,29 @@ class Disk(Store):
 
     def document(self, stream: str) -> Document | None:
         """Return the stored document of a stream."""
-        held = self.content.envelopes.get(stream)
-        return held[0] if held else None
+        entry = self.content.envelopes.get(stream)
+        return entry[0] if entry else None
 
     def envelopes(self, stream: str) -> tuple[bytes, ...]:
-        """Return what is kept of a stream, oldest first."""
-        found = [e for e in self.content.envelopes.values() if e[0].stream == stream]
-        return tuple(data for _, data in sorted(found, key=lambda e: e[0].counter))
+        """Return the stored envelopes of a stream, oldest first."""
+        entries = [e for e in self.content.envelopes.values() if e[0].stream == stream]
+        return tuple(data for _, data in sorted(entries, key=lambda e: e[0].counter))
 
     def deployment(self, name: str, version: int) -> Deployment | None:
-        """Return one revision of a deployment that is still kept."""
-        held = self.document(f"deployment/{name}.{version}")
-        return held if isinstance(held, Deployment) else None
+        """Return a revision of a deployment, if it is still stored."""
+        document = self.document(f"deployment/{name}.{version}")
+        return document if isinstance(document, Deployment) else None
 
     def prune(self, ledger: Ledger, places: Iterable[model.ReplicaPlace]) -> None:
-        """Remove revisions that are no longer needed, and boxes that are spent."""
+        """Remove the revisions and sealed secrets that are no longer needed."""
         running = tuple(places)
-        kept = needed(ledger, running)
+        required = needed(ledger, running)
         stored = self.content.envelopes
         for name, (document, _) in list(stored.items()):
             if not isinstance(document, Deployment):
                 continue
             is_unknown = document.stream in self.missing
-            if not is_unknown and (document.name, document.version) not in kept:
+            if not is_unknown and (document.name, document.version) not in required:
                 del stored[name]
         for stream in spent(ledger, self.missing | self.early, running):
             stored.pop(stream, None)
@@ -156,50 +154,49 @@ class Disk(Store):
             ledger.forget_secret(stream)
 
     def read_places(self) -> tuple[model.ReplicaPlace, ...]:
-        """Return what this device ran last."""
+        """Return the replicas that this device last ran."""
         return self.content.places
 
     def write_places(self, places: Iterable[model.ReplicaPlace]) -> None:
-        """Remember what this device runs."""
-        wanted = tuple(places)
-        if wanted != self.content.places:
-            self._need_room()
-            self.content.places = wanted
+        """Store which replicas this device runs."""
+        current = tuple(places)
+        if current != self.content.places:
+            self._require_space()
+            self.content.places = current
 
     def read_trials(self) -> bytes:
-        """Return what was on trial here."""
+        """Return the stored bake time state of rollouts."""
         return self.content.trials
 
     def write_trials(self, content: bytes) -> None:
-        """Remember what is on trial."""
-        self._need_room()
+        """Store the bake time state of rollouts."""
+        self._require_space()
         self.content.trials = content
 
     def has_room(self) -> bool:
-        """Return whether the disk takes anything."""
+        """Return whether the disk has free space."""
         return not self.is_full
 
     def next_boot(self, behind: int = 0) -> int:
-        """Return this start's number."""
-        self._need_room()
+        """Increment the boot counter and return it."""
+        self._require_space()
         self.content.boots = max(self.content.boots, behind) + 1
         return self.content.boots
 
-    def _need_room(self) -> None:
+    def _require_space(self) -> None:
         if self.is_full:
             raise StoreError("cannot write: no space left on device")
 
 
 class Log(Journal):
-    """An event log in memory; ``told`` hears every line that is written."""
+    """An in-memory event log that passes each event to ``on_event``."""
 
-    def __init__(self, told: Callable[[Event], None]) -> None:
-        """Begin empty."""
+    def __init__(self, on_event: Callable[[Event], None]) -> None:
         super().__init__(path=NOWHERE, events=deque(maxlen=KEPT))
-        self.told = told
+        self.told = on_event
 
     def save_sent(self) -> None:
-        """Nothing is kept."""
+        """Do nothing: this log is not persistent."""
 
     def _append(self, event: Event) -> None:
         self.told(event)

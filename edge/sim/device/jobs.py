@@ -1,4 +1,4 @@
-"""`node.runs.runs` without files: its records are on the simulated disk."""
+"""Job runs on a simulated device, with their records on the simulated disk."""
 
 from edge.names import Slot
 from edge.sim.device.disk import Disk
@@ -11,12 +11,12 @@ FOLDER = "runs/"
 
 
 class SimRuns(Runs, kw_only=True):
-    """The jobs of a simulated device; nothing is handed on between them."""
+    """The job runs of a simulated device. Jobs pass no output to each other."""
 
     disk: Disk
 
     def now(self) -> JobMoment:
-        """Return the time; here a clock is set, or behind what has passed."""
+        """Return the time. A clock counts as set unless it is behind the ledger."""
         wall = self.wall()
         has_clock = wall >= self.floor()
         return JobMoment(wall=wall, since_boot=self.clock(), has_clock=has_clock)
@@ -28,7 +28,7 @@ class SimRuns(Runs, kw_only=True):
         return False
 
     def _sweep(self, deployment: str) -> None:
-        """Nothing was handed on."""
+        """Do nothing: there is no job output to remove."""
 
     def _read(self, slot: Slot) -> JobRecord:
         content = self.disk.file(f"{FOLDER}{slot}")

@@ -1,7 +1,7 @@
-"""The mesh's thread of a simulated daemon: the real membership on invented wires.
+"""The mesh thread of a simulated daemon: real gossip membership on a simulated network.
 
-It answers at once, also while the daemon waits for its disk; a daemon that is paused or
-starved of its processor does not. What arrives meanwhile waits in the socket.
+It responds immediately, even while the daemon waits for its disk, unless the daemon is
+paused or starved of CPU. Datagrams that arrive meanwhile are queued.
 """
 
 from collections.abc import Callable
@@ -15,16 +15,16 @@ from netmesh.post import Send, SendByBroker
 from netmesh.view import Address, Roster, View
 
 LOOK_EVERY = 1.0
-"""Seconds between pictures of the site when nothing changed: `netmesh.mesh`."""
+"""Seconds after which an unchanged membership view is rebuilt, as in `netmesh.mesh`."""
 NEVER = float("inf")
 ROUNDING = 1e-6
-"""Seconds that may be lost between the world's clock and a machine's."""
+"""Seconds of rounding error between the simulation's clock and a machine's."""
 Request = Callable[[Membership, float], list[Effect]]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Ears:
-    """Whom the mesh tells what."""
+    """The callbacks through which the mesh reports changes and sends datagrams."""
 
     changed: Callable[[], None]
     mail: Callable[[str, bytes], None]
@@ -34,7 +34,7 @@ class Ears:
 
 @dataclass(slots=True, kw_only=True)
 class SimMesh:
-    """Implements `node.failover.loop.Mesh`."""
+    """The mesh interface that the failover loop uses, on the simulated network."""
 
     device: str
     kernel: Kernel
@@ -45,13 +45,12 @@ class SimMesh:
     frozen_until: float = 0.0
     is_ended: bool = False
     held: list[Request] | None = None
-    """What the daemon asked for in a turn whose words are not on disk yet."""
+    """Calls that wait until the daemon's current writes are on disk."""
     machine: Membership = field(init=False)
     _view: View | None = None
     _armed: float = NEVER
 
     def __post_init__(self) -> None:
-        """Begin to tick."""
         self.machine = Membership(
             Me(device=self.device, sequence=self.sequence),
             Settings(),
@@ -67,49 +66,48 @@ class SimMesh:
 
     @property
     def view(self) -> View:
-        """Return the newest picture of the site."""
+        """Return the current membership view of the site."""
         if self._view is None or self.now - self._view.at >= LOOK_EVERY:
             self._view = self.machine.view(self.now)
         return self._view
 
     def set_roster(self, roster: Roster) -> None:
-        """Say who belongs to the site."""
-        self._ask(lambda machine, now: machine.set_roster(roster, now))
+        """Set which devices belong to the site."""
+        self._submit(lambda machine, now: machine.set_roster(roster, now))
 
     def set_links(self, *, is_up: bool) -> None:
-        """Say whether hub and broker are reached."""
+        """Set whether the hub and the broker are reachable."""
         self._perform(
             lambda machine, now: machine.set_links(hub=is_up, broker=is_up, now=now)
         )
 
     def announce(self, key: str, body: bytes) -> None:
-        """Tell everybody, and keep telling newcomers."""
-        self._ask(lambda machine, now: machine.announce(key, body, now))
+        """Gossip a value to all devices, including those that join later."""
+        self._submit(lambda machine, now: machine.announce(key, body, now))
 
     def withdraw(self, key: str) -> None:
-        """End what was announced."""
-        self._ask(lambda machine, now: machine.withdraw(key, now))
+        """Withdraw an announcement."""
+        self._submit(lambda machine, now: machine.withdraw(key, now))
 
     def tell(self, device: str, body: bytes) -> None:
         """Send one message, best effort."""
-        self._ask(lambda machine, now: machine.tell(device, body, now))
+        self._submit(lambda machine, now: machine.tell(device, body, now))
 
     def leave(self) -> None:
-        """Tell everybody that we go."""
-        self._ask(lambda machine, now: machine.leave(now))
+        """Announce that this device is leaving."""
+        self._submit(lambda machine, now: machine.leave(now))
 
     def hold(self) -> None:
-        """Keep what is asked for until `release`."""
+        """Queue all calls until `run_deferred`."""
         self.held = self.held or []
 
     def release(self) -> None:
-        """Do what was asked for."""
         waiting, self.held = self.held or [], None
         for each in waiting:
             self._perform(each)
 
     def receive(self, datagram: bytes, source: Address | None) -> None:
-        """Take in what a wire or the broker brought."""
+        """Handle a datagram from the network or the broker."""
         if self.is_ended:
             return
         if self.kernel.now < self.frozen_until:
@@ -117,7 +115,7 @@ class SimMesh:
             return
         self.act(self.machine.receive(datagram, source, self.now))
 
-    def _ask(self, request: Request) -> None:
+    def _submit(self, request: Request) -> None:
         if self.held is not None:
             self.held.append(request)
         else:
@@ -128,20 +126,20 @@ class SimMesh:
             self.act(request(self.machine, self.now))
 
     def act(self, effects: list[Effect]) -> None:
-        """Do what the machine says."""
-        ears, is_changed = self.ears, False
-        for each in effects:
-            if isinstance(each, Send):
-                ears.send(each.datagram, each.address)
-            elif isinstance(each, Deliver):
-                ears.mail(each.device, each.body)
-            elif isinstance(each, Changed):
+        """Perform the effects that the membership state machine returned."""
+        callbacks, is_changed = self.ears, False
+        for effect in effects:
+            if isinstance(effect, Send):
+                callbacks.send(effect.datagram, effect.address)
+            elif isinstance(effect, Deliver):
+                callbacks.mail(effect.device, effect.body)
+            elif isinstance(effect, Changed):
                 is_changed = True
-            elif isinstance(each, SendByBroker):
-                ears.send_by_broker(each.device, each.datagram)
+            elif isinstance(effect, SendByBroker):
+                callbacks.send_by_broker(effect.device, effect.datagram)
         if is_changed:
             self._view = None
-            ears.changed()
+            callbacks.changed()
         self._arm()
 
     def _arm(self, deadline: float | None = None) -> None:
@@ -153,7 +151,7 @@ class SimMesh:
             self.kernel.at(due, lambda: self._wake(due))
 
     def _wake(self, due: float) -> None:
-        """Tick, unless another time was set since."""
+        """Run the timer, unless it has been rescheduled since."""
         if self.is_ended or self._armed != due:
             return
         if self.kernel.now < self.frozen_until:

@@ -1,8 +1,7 @@
-"""A device in the simulator: power, sleep, disk, clock, and a daemon while it runs.
+"""A simulated device: its power, sleep, disk, clock and daemon.
 
-What decides is real: `node.desired.agent` (judging, storing, sharing),
-`node.reconcile.planner`, `node.failover.loop` with `node.failover.decide`,
-`netmesh.membership`.
+The decisions are made by the real agent, reconcile planner, failover loop and mesh
+membership.
 """
 
 from collections.abc import Callable
@@ -25,19 +24,19 @@ from node.containers.logs.log_config import Folders
 from node.device.journal import Event
 
 UP_AT = 5.0
-"""CLOCK_BOOTTIME when the daemon of a fresh boot begins."""
+"""CLOCK_BOOTTIME in seconds at which the daemon starts after a boot."""
 SHOWN = frozenset(
     {
         "alive", "brake", "clock", "damaged", "dead", "failed", "homeless", "kept",
         "leaving", "moved", "refused", "run", "takeover", "yielded",
     }
 )  # fmt: skip
-"""Kinds of events that belong into a timeline."""
+"""The kinds of device events that appear in the timeline."""
 
 
 @dataclass(slots=True, kw_only=True)
 class Around:
-    """The world as a device sees it."""
+    """The parts of a simulation that all devices share."""
 
     kernel: Kernel
     network: Network
@@ -47,14 +46,14 @@ class Around:
     names: dict[str, str]
     """Device id → name."""
     failures: float = 0.0
-    """The share of jobs that fail."""
+    """The fraction of job runs that fail."""
     at: dict[Address, "Node"] = field(default_factory=dict)
-    """Who has which address."""
+    """Network address → device."""
 
 
 @dataclass(slots=True, kw_only=True)
 class Node:
-    """One device."""
+    """A simulated device, which may be on, off or asleep."""
 
     machine: Machine
     around: Around
@@ -64,22 +63,22 @@ class Node:
     daemon: Daemon | None = None
     address: str = ""
     booted_at: float = 0.0
-    clock_is_off: float = 0.0
-    """Seconds the wall clock is ahead of the world's."""
+    clock_offset: float = 0.0
+    """Seconds by which the wall clock is ahead of the simulation's."""
     is_on: bool = False
     is_asleep: bool = False
     wakes_at: float = 0.0
     backups: list[Content] = field(default_factory=list)
     starts: int = 0
     restored: int = 0
-    """How often an old disk was put back."""
+    """How often the disk was restored from an old backup."""
     checked: Callable[["Node"], None] = lambda _: None
     """Called after each start of the daemon."""
 
     def __post_init__(self) -> None:
-        """Stand there, enrolled and without power."""
-        name, around = self.machine.name, self.around
-        self.disk = Disk(around.kernel.random(f"disk {name}"))
+        """Create the device, enrolled and powered off."""
+        name, shared = self.machine.name, self.around
+        self.disk = Disk(shared.kernel.random(f"disk {name}"))
         self._enrol()
         architecture = self.machine.facts.architecture
         self.containers = Containers(
@@ -90,22 +89,21 @@ class Node:
                 secrets="/run",
                 logs=Folders("/var", "/run"),
             ),
-            kernel=around.kernel,
-            trace=around.trace,
-            rng=around.kernel.random(f"containers {name}"),
-            told=self._look,
-            record=around.record,
-            failures=around.failures,
+            kernel=shared.kernel,
+            trace=shared.trace,
+            rng=shared.kernel.random(f"containers {name}"),
+            told=self._wake_daemon,
+            record=shared.record,
+            failures=shared.failures,
         )
         self.move(self.machine.address)
 
     @property
     def name(self) -> str:
-        """Return the name people know it by."""
         return self.machine.name
 
     def boot(self) -> None:
-        """Give it power."""
+        """Power the device on."""
         if self.is_on:
             return
         self.is_on = True
@@ -116,7 +114,7 @@ class Node:
         self.start()
 
     def kill(self) -> None:
-        """Take its power."""
+        """Cut the device's power."""
         if not self.is_on:
             return
         self.say("kill", "loses power")
@@ -125,17 +123,15 @@ class Node:
         self.containers.power_cut()
 
     def start(self) -> None:
-        """Start its daemon."""
         if not self.is_on or self.daemon is not None:
             return
         self.starts += 1
-        self.daemon = Daemon(place=self._place())
+        self.daemon = Daemon(place=self._daemon_context())
         if self.is_asleep:
             self.daemon.freeze(self.wakes_at)
         self.checked(self)
 
     def end(self) -> None:
-        """End its daemon at once."""
         if self.daemon is not None:
             self.daemon.end()
             self.daemon = None
@@ -143,87 +139,87 @@ class Node:
     def sleep(self, until: float) -> None:
         """Suspend the whole machine."""
         if self.is_on and not self.is_asleep:
-            self.say("suspend", "falls asleep")
+            self.say("suspend", "suspends")
             self.is_asleep, self.wakes_at = True, until
             self.containers.sleep()
             self.freeze(until)
 
     def wake(self) -> None:
-        """Let it go on."""
+        """Resume from suspend."""
         if self.is_asleep:
-            self.say("resume", "wakes up")
+            self.say("resume", "resumes")
             self.is_asleep = False
             self.containers.wake()
 
     def freeze(self, until: float) -> None:
-        """Stop its daemon, not what it runs."""
+        """Pause the daemon. Its containers keep running."""
         if self.daemon is not None:
             self.daemon.freeze(until)
 
     def move(self, address: str) -> None:
-        """Give it another address, as a DHCP server does."""
-        at = self.around.at
-        at.pop((self.address, fleet.PORT), None)
+        """Give the device a new IP address, as a DHCP server might."""
+        by_address = self.around.at
+        by_address.pop((self.address, fleet.PORT), None)
         self.address = address
-        at[(address, fleet.PORT)] = self
+        by_address[(address, fleet.PORT)] = self
         if self.daemon is not None:
             self.daemon.report_soon()
 
     def receive(self, datagram: bytes, source: Address) -> None:
-        """Take in what its wire brought."""
+        """Deliver a datagram to the daemon, if it is running."""
         if self.daemon is not None and not self.is_asleep:
             self.daemon.mesh.receive(datagram, source)
 
     def wall(self) -> float:
-        """Return its wall clock."""
-        return max(0.0, fleet.EPOCH + self.around.kernel.now + self.clock_is_off)
+        """Return the device's wall clock time."""
+        return max(0.0, fleet.EPOCH + self.around.kernel.now + self.clock_offset)
 
     def say(self, kind: str, text: str, slot: str = "") -> None:
-        """Put something into the timeline."""
+        """Add a line to the timeline."""
         now = self.around.kernel.now
         line = Line(at=now, kind=kind, node=self.name, text=text, slot=slot)
         self.around.trace.add(line)
 
-    def _look(self) -> None:
+    def _wake_daemon(self) -> None:
         if self.daemon is not None:
             self.daemon.look()
 
     def _send(self, datagram: bytes, address: Address) -> None:
-        around = self.around
-        target = around.at.get(address)
+        shared = self.around
+        target = shared.at.get(address)
         if target is None:
             return
-        after = around.network.datagram(self.name, target.name, len(datagram))
-        if after is not None:
+        latency = shared.network.datagram(self.name, target.name, len(datagram))
+        if latency is not None:
             source = (self.address, fleet.PORT)
-            around.kernel.after(after, lambda: target.receive(datagram, source))
+            shared.kernel.after(latency, lambda: target.receive(datagram, source))
 
-    def _told(self, event: Event) -> None:
+    def _on_event(self, event: Event) -> None:
         if event.kind in SHOWN:
             slot = event.subject if "/" in event.subject else ""
             text = event.text if slot else f"{event.subject}: {event.text}"
             self.say(event.kind, text, slot)
 
-    def _place(self) -> Place:
-        around = self.around
+    def _daemon_context(self) -> Place:
+        shared = self.around
         return Place(
             machine=self.machine,
-            kernel=around.kernel,
-            broker=around.broker,
+            kernel=shared.kernel,
+            broker=shared.broker,
             disk=self.disk,
             ram=self.ram,
             containers=self.containers,
             booted_at=self.booted_at,
             wall=self.wall,
             address=lambda: self.address,
-            told=self._told,
+            told=self._on_event,
             send=self._send,
-            name_of=lambda device: around.names.get(device, ""),
+            name_of=lambda device: shared.names.get(device, ""),
             names=f"{self.name} {self.starts}",
         )
 
     def _enrol(self) -> None:
-        """Put on its disk what enrolling leaves there."""
+        """Write the documents of an enrolled device to the disk."""
         site = self.machine.site
         ledger = Ledger(fleet=fleet.FLEET, anchor=fleet.anchor(), me=self.machine.id)
         member = fleet.member(self.name, site)[1]

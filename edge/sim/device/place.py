@@ -1,4 +1,4 @@
-"""What a simulated daemon finds around itself, and what outlives it."""
+"""The environment of a simulated daemon."""
 
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -15,7 +15,7 @@ from node.device.journal import Event
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Place:
-    """What a daemon finds around itself; everything here outlives it."""
+    """A simulated daemon's dependencies, all of which outlive its process."""
 
     machine: Machine
     kernel: Kernel
@@ -31,4 +31,4 @@ class Place:
     name_of: Callable[[str], str]
     """Device id → name."""
     names: str
-    """What tells this start's random numbers from another's."""
+    """Identifies this start of the daemon, and seeds its random numbers."""

@@ -1,10 +1,10 @@
-"""An invented container runtime, and the guard beside it.
+"""A simulated container runtime, with the lease guard.
 
-Starting takes a drawn time; a container outlives its daemon and dies with its machine.
-The guard is a process of its own: it looks at the lease files twice a second, and ends
-what runs without a lease, whether the daemon is well or not. While the whole machine
-sleeps, nothing runs and nothing is ended; what the container does after the machine
-woke and before the guard did is `Interval.woke_at`.
+A start takes a random time. Containers outlive their daemon but not their machine's
+power. The guard is a separate process: twice a second it kills containers whose lease
+has expired, whatever the daemon's state. While the machine is suspended, nothing runs
+and nothing is killed. `ContainerRun.sleeps` records those periods, because a container
+runs briefly after a resume before the guard kills it.
 """
 
 from collections.abc import Callable, Mapping
@@ -34,30 +34,29 @@ from node.containers.container_spec import Host
 from node.containers.replica import Attempt, Container
 
 START = (0.2, 0.8)
-"""Seconds until the program runs: measured 0.17 to 0.4, and a loaded board."""
+"""Range until the program runs: 0.17 to 0.4 as measured, plus a margin for load."""
 ANSWERS = (0.05, 0.3)
-"""Seconds from the start of the program to its first answer."""
+"""Range from the program's start to its first response."""
 STOP = (0.05, 0.6)
-"""Seconds a container takes to end when asked to."""
+"""Range that a container takes to exit after SIGTERM."""
 STUBBORN = (2.0, 10.0)
-"""Seconds of one that ignores SIGTERM until SIGKILL comes."""
+"""Range for a container that ignores SIGTERM and waits for SIGKILL."""
 STUBBORN_SHARE = 0.1
 KILL = (0.0, 0.1)
-"""Seconds from the guard's SIGKILL to the end of the process."""
+"""Range from the guard's SIGKILL to the exit of the process."""
 GUARD_EVERY = 0.5
-"""Seconds between two looks of the guard."""
+"""Seconds between two checks by the lease guard."""
 JOB = (0.5, 20.0)
-"""Seconds that work takes which ends by itself."""
+"""Range of the duration of a job run."""
 STOPPED = 143
-"""The exit code of what was told to end, and did."""
 NEVER = float("inf")
 PULL = (1.0, 6.0)
-"""Seconds to fetch an image from a registry on the LAN."""
+"""Range for pulling an image from a registry on the LAN."""
 
 
 @dataclass(slots=True, kw_only=True)
 class Interval:
-    """One run of one container, in the time of the world."""
+    """One run of one container, from start to exit, in simulated time."""
 
     slot: str
     node: str
@@ -67,56 +66,56 @@ class Interval:
     began_at: float
     ended_at: float | None = None
     sleeps: list[tuple[float, float]] = field(default_factory=list)
-    """When the machine slept, and the container with it."""
+    """The periods in which the machine was suspended."""
     answers_at: float = 0.0
     attempt: Attempt | None = None
-    """Of work that ends: which attempt of which run this is."""
+    """For a job: the run and attempt that this container performs."""
     code: int | None = None
-    """Its exit code, None where nobody could see one, or it was told to end."""
+    """None if the container was stopped, or its exit could not be observed."""
     is_told: bool = False
-    """Whether it was told to end."""
+    """Whether the daemon asked it to stop."""
 
     @property
     def is_running(self) -> bool:
-        """Return whether it runs now."""
         return self.ended_at is None
 
 
 @dataclass(slots=True, kw_only=True)
 class Containers:
-    """The containers of one machine; each has its name for an ID."""
+    """The containers of one simulated machine. A container's name is also its ID."""
 
     host: Host
     kernel: Kernel
     trace: Trace
     rng: Random
     told: Callable[[], None]
-    """Called when a container began or ended: the daemon should look."""
+    """Called when a container starts or exits, to wake the daemon."""
     record: list[Interval]
     failures: float = 0.0
-    """The share of work that ends by itself and fails."""
+    """The fraction of job runs that fail."""
     made: dict[str, Container] = field(default_factory=dict)
-    """What is there, running or not, as the daemon sees it."""
+    """All containers, running or not, as the daemon sees them."""
     strict: set[str] = field(default_factory=set)
-    """Which of them must never run twice."""
+    """The containers of ``strict`` replicas, which must never run twice."""
     running: dict[str, Interval] = field(default_factory=dict)
-    """Container → its run."""
+    """Container → its current run."""
     images: set[str] = field(default_factory=set)
     provided: dict[str, str] = field(default_factory=dict)
     """Container → digest of its secrets in memory."""
     leases: dict[str, float] = field(default_factory=dict)
-    """Lease files: slot → the guard's moment, in the time of the world."""
+    """Lease files: slot → the simulated time at which the guard kills it."""
     slept_at: float | None = None
     woke_at: float = 0.0
     epoch: int = 0
-    """Rises with every power cut: what was under way before is stale."""
+    """Increases with each power loss, which cancels all pending actions."""
 
     def perform(
         self, action: Action, terms: Mapping[str, int], done: Callable[[], None]
     ) -> None:
-        """Do it in its time, whether the daemon lives on or not; then say so.
+        """Perform an action after its delay, then call ``done``.
 
-        ``terms`` are those of slots now: a container may have been made in a lower one.
+        The action completes even if the daemon dies. ``terms`` are the slots' current
+        terms; a container may have been created in an earlier one.
         """
         match action:
             case Pull():
@@ -124,28 +123,28 @@ class Containers:
                 self._later(self.rng.uniform(*PULL), fetch, done)
                 return
             case Start():
-                made, now = self.made[action.container], self.kernel.now
-                term = max(made.term, terms.get(made.slot, 0))
-                begin = partial(self._started, made, term, now)
+                container, now = self.made[action.container], self.kernel.now
+                term = max(container.term, terms.get(container.slot, 0))
+                begin = partial(self._started, container, term, now)
                 self._later(self.rng.uniform(*START), begin, done)
                 return
             case Stop() if action.container in self.running:
                 self.running[action.container].is_told = True
-                takes = self._patience(at_once=action.is_immediate)
-                end = self._ending(action.container, "as it was told to")
-                self._later(takes, end, done)
+                duration = self._stop_duration(at_once=action.is_immediate)
+                end = self._exit_action(action.container, "stopped")
+                self._later(duration, end, done)
                 return
             case Create():
                 self._create(action)
             case Remove():
-                if action.container in self.running:  # a start was under way
-                    self._ending(action.container, "as it was removed")()
+                if action.container in self.running:  # a start was in progress
+                    self._exit_action(action.container, "removed")()
                 del self.made[action.container]
                 self.strict.discard(action.container)
             case Reload():
                 texts = config_mounts.digest(action.replica.workload.files)
-                held = self.made[action.container]
-                self.made[action.container] = replace(held, files=texts)
+                existing = self.made[action.container]
+                self.made[action.container] = replace(existing, files=texts)
             case Provide():
                 self.provided[action.container] = action.replica.secrets
             case Wipe():
@@ -153,9 +152,9 @@ class Containers:
         done()
 
     def crash(self, container: str) -> None:
-        """The program inside ends by itself, in a way that Podman does not repair."""
+        """Make a container exit in a way that Podman does not restart."""
         if self.slept_at is None and container in self.running:
-            self._ending(container, "by itself")()
+            self._exit_action(container, "crashed")()
 
     def lease(self, slot: str, kill_at: float | None) -> None:
         """Write or remove a lease file."""
@@ -165,49 +164,51 @@ class Containers:
             self.leases[slot] = kill_at
 
     def guard(self) -> None:
-        """Look at the lease files, and come again; runs from boot to power cut."""
+        """Start the lease guard, which runs until the next power loss."""
         epoch = self.epoch
 
-        def look() -> None:
+        def check() -> None:
             if self.epoch != epoch:
                 return
             if self.slept_at is None:
-                self._strike()
-            self.kernel.after(GUARD_EVERY, look)
+                self._kill_expired()
+            self.kernel.after(GUARD_EVERY, check)
 
-        self.kernel.after(self.rng.random() * GUARD_EVERY, look)
+        self.kernel.after(self.rng.random() * GUARD_EVERY, check)
 
     def power_cut(self) -> None:
-        """Nothing runs any more; containers and images stay on the disk."""
+        """End all containers. They and the images stay on the disk."""
         self.epoch += 1
         self.wake()
         self.provided.clear()
         self.leases.clear()
         for container in sorted(self.running):
-            self._ending(container, "with its machine", code=None)()
+            self._exit_action(container, "power loss", code=None)()
 
     def sleep(self) -> None:
         """Suspend the machine."""
         self.slept_at = self.kernel.now
 
     def wake(self) -> None:
-        """Let the machine go on; its containers ran on until they are ended."""
+        """Resume the machine. Its containers continue until something ends them."""
         if self.slept_at is None:
             return
         for each in self.running.values():
             each.sleeps.append((self.slept_at, self.kernel.now))
         self.slept_at, self.woke_at = None, self.kernel.now
 
-    def _patience(self, *, at_once: bool) -> float:
+    def _stop_duration(self, *, at_once: bool) -> float:
         if at_once:
             return self.rng.uniform(*KILL)
-        is_stubborn = self.rng.random() < STUBBORN_SHARE
-        return self.rng.uniform(*(STUBBORN if is_stubborn else STOP))
+        is_slow = self.rng.random() < STUBBORN_SHARE
+        return self.rng.uniform(*(STUBBORN if is_slow else STOP))
 
-    def _strike(self) -> None:
-        for container, held in sorted(self.running.items()):
-            if held.is_strict and self.kernel.now >= self.leases.get(held.slot, NEVER):
-                end = self._ending(container, "by the guard: its lease is over")
+    def _kill_expired(self) -> None:
+        for container, run in sorted(self.running.items()):
+            if run.is_strict and self.kernel.now >= self.leases.get(run.slot, NEVER):
+                end = self._exit_action(
+                    container, "killed by the guard: its lease expired"
+                )
                 self._later(self.rng.uniform(*KILL), end)
 
     def _later(
@@ -216,13 +217,13 @@ class Containers:
         effect: Callable[[], None],
         done: Callable[[], None] = lambda: None,
     ) -> None:
-        """Let something happen after a while, unless the power is cut before."""
+        """Run ``effect`` after a delay, unless the power is cut first."""
         epoch = self.epoch
 
         def finish() -> None:
             if self.epoch != epoch:
                 return
-            if self.slept_at is not None:  # it goes on when the machine does
+            if self.slept_at is not None:  # continue after the machine resumes
                 self.kernel.after(0.1, finish)
                 return
             effect()
@@ -250,83 +251,83 @@ class Containers:
         if replica.is_strict:
             self.strict.add(create.container)
 
-    def _started(self, made: Container, term: int, begun_at: float) -> None:
-        if self.made.get(made.id) is not made:
-            return  # it was removed meanwhile, or somebody else has started it
-        held = Interval(
-            slot=made.slot,
+    def _started(self, container: Container, term: int, begun_at: float) -> None:
+        if self.made.get(container.id) is not container:
+            return  # removed meanwhile, or already started
+        run = Interval(
+            slot=container.slot,
             node=self.host.node,
             term=term,
-            version=made.version,
-            is_strict=made.id in self.strict,
+            version=container.version,
+            is_strict=container.id in self.strict,
             began_at=self.kernel.now,
             answers_at=self.kernel.now + self.rng.uniform(*ANSWERS),
-            attempt=made.attempt,
+            attempt=container.attempt,
         )
-        if begun_at < self.woke_at:  # its start slept as well
-            held.sleeps.append((self.woke_at, self.woke_at))
-        self.record.append(held)
-        self.running[made.id] = held
-        # Each run has a number of its own for a process.
-        self.made[made.id] = replace(
-            made, state="running", is_alive=True, pid=len(self.record)
+        if begun_at < self.woke_at:  # the machine was suspended during the start
+            run.sleeps.append((self.woke_at, self.woke_at))
+        self.record.append(run)
+        self.running[container.id] = run
+        # Each run gets a unique PID.
+        self.made[container.id] = replace(
+            container, state="running", is_alive=True, pid=len(self.record)
         )
-        self._say("started", held, f"version {held.version}")
-        if made.attempt is not None:
-            self._work(made.id, made.attempt)
+        self._log("started", run, f"revision {run.version}")
+        if container.attempt is not None:
+            self._start_job(container.id, container.attempt)
         self.told()
-        self.kernel.at(held.answers_at, lambda: self._answers(held))
+        self.kernel.at(run.answers_at, lambda: self._on_ready(run))
 
-    def _work(self, container: str, attempt: Attempt) -> None:
-        """Let work begin that ends by itself, well or not."""
-        made = self.made[container]
-        self.made[container] = replace(made, started_at=self._wall, exited_at=0)
-        drawn = self.kernel.random(f"{self.host.node} {container} {attempt}")
-        code = int(drawn.random() < self.failures)
-        end = self._ending(container, f"by itself, with exit code {code}", code)
-        self._later(drawn.uniform(*JOB), end)
+    def _start_job(self, container: str, attempt: Attempt) -> None:
+        """Schedule the exit of a job's container, with success or failure."""
+        current = self.made[container]
+        self.made[container] = replace(current, started_at=self._wall, exited_at=0)
+        rng = self.kernel.random(f"{self.host.node} {container} {attempt}")
+        code = int(rng.random() < self.failures)
+        end = self._exit_action(container, f"exited with code {code}", code)
+        self._later(rng.uniform(*JOB), end)
 
     @property
     def _wall(self) -> int:
         return int(fleet.EPOCH + self.kernel.now)
 
-    def _answers(self, held: Interval) -> None:
-        if held.is_running:
-            took = held.answers_at - held.began_at
-            self._say("answers", held, f"{took:.2f} s after its start")
+    def _on_ready(self, run: Interval) -> None:
+        if run.is_running:
+            took = run.answers_at - run.began_at
+            self._log("answers", run, f"{took:.2f} s after its start")
 
-    def _ending(
-        self, container: str, why: str, code: int | None = STOPPED
+    def _exit_action(
+        self, container: str, reason: str, code: int | None = STOPPED
     ) -> Callable[[], None]:
-        """Return what ends the present run of a container, if it is not over then.
+        """Return an action that ends the container's current run, if it still runs.
 
-        Without an exit ``code`` nobody sees how it ended.
+        ``code`` is None if the exit cannot be observed.
         """
-        held = self.running[container]
+        run = self.running[container]
 
         def end() -> None:
-            if held.is_running:
+            if run.is_running:
                 del self.running[container]
                 made = self.made[container]
                 made = replace(made, state="exited", is_alive=False)
                 if made.attempt is not None and code is not None:
                     made = replace(made, exit_code=code, exited_at=self._wall)
                 self.made[container] = made
-                held.ended_at = self.kernel.now
-                held.code = None if held.is_told else code
-                self._say("ended", held, why)
+                run.ended_at = self.kernel.now
+                run.code = None if run.is_told else code
+                self._log("ended", run, reason)
                 self.told()
 
         return end
 
-    def _say(self, kind: str, held: Interval, text: str) -> None:
+    def _log(self, kind: str, run: Interval, text: str) -> None:
         self.trace.add(
             Line(
                 at=self.kernel.now,
                 kind=kind,
                 node=self.host.node,
-                slot=held.slot,
-                term=held.term,
+                slot=run.slot,
+                term=run.term,
                 text=text,
             )
         )

@@ -1,6 +1,6 @@
-"""`node.failover.loop` without files: it writes to the simulated disk and RAM."""
+"""The failover loop of a simulated device, with its files on the simulated disk."""
 
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -14,66 +14,62 @@ from node.failover.scene import Own
 from node.lease.guard import GuardedLease, Leases
 from node.lease.lease import Promise
 
-Defer = Callable[[Callable[[], None]], None]
-
 
 @dataclass(slots=True, kw_only=True)
 class Ram:
-    """What outlives the daemon and not its machine: a tmpfs."""
+    """State that survives a daemon restart but not a reboot."""
 
     leases: dict[Slot, GuardedLease] = field(default_factory=dict)
     promises: dict[str, Promise] | None = None
 
 
 class LeaseFiles(Leases):
-    """Lease files in RAM, with the guard of `Containers` beside them."""
+    """Lease files in the simulated tmpfs, enforced by the guard of `SimRuntime`."""
 
     def __init__(self, ram: Ram, containers: Containers, booted_at: float) -> None:
-        """Speak of deadlines by the machine's own clock."""
+        """Deadlines are in the machine's own clock, which starts at ``booted_at``."""
         super().__init__(NOWHERE)
         self._ram = ram
         self._containers = containers
         self._booted_at = booted_at
 
     def write(self, slot: Slot, deadline: float, pidfile: Path, container: str) -> None:
-        """Have a slot's container killed at ``deadline``."""
+        """Make the guard kill a slot's container at ``deadline``."""
         self._ram.leases[slot] = GuardedLease(
             deadline=deadline, pidfile=pidfile, container=container
         )
         self._containers.lease(slot, deadline + self._booted_at)
 
     def remove(self, slot: Slot) -> None:
-        """Guard a slot no more."""
+        """Stop guarding a slot."""
         self._ram.leases.pop(slot, None)
         self._containers.lease(slot, None)
 
     def read_all(self) -> Mapping[Slot, GuardedLease]:
-        """Return every lease."""
         return dict(self._ram.leases)
 
     def is_guarded(self, now: float) -> bool:  # noqa: ARG002 - as the real one
-        """Return whether the guard is at work: here it always is."""
+        """Return True: the simulated guard is always running."""
         return True
 
     def has_seen(self, since: float) -> bool:  # noqa: ARG002 - as the real one
-        """Return whether the guard has looked: here it looks often enough."""
+        """Return True: the simulated guard checks often enough."""
         return True
 
     def ensure(self, now: float) -> None:
-        """The guard is the machine's own in here."""
+        """Do nothing: the simulated machine starts its own guard."""
 
 
 class SimMemory(Memory):
-    """What is remembered: on the simulated disk, and in RAM."""
+    """Failover state, stored on the simulated disk and in the simulated tmpfs."""
 
     def __init__(self, disk: Disk, ram: Ram) -> None:
-        """Remember nothing yet that is not there."""
         super().__init__(NOWHERE, NOWHERE)
         self._simulated = disk
         self._ram = ram
 
     def promises(self) -> Mapping[str, Promise] | None:
-        """Return those of this boot."""
+        """Return the lease promises made since this boot."""
         return self._ram.promises
 
     def _load(self) -> bytes | None:
@@ -88,13 +84,13 @@ class SimMemory(Memory):
 
 @dataclass(slots=True, kw_only=True)
 class SimSite(Site):
-    """`Site` on a simulated machine."""
+    """The real failover loop, on a simulated machine."""
 
     containers: Containers
     booted_at: float
 
     def admit_at_once(self, slot: Slot, container: str) -> None:
-        """Do what `admit` does, which has nothing to wait for in here."""
+        """Run the admission check synchronously; nothing in a simulation blocks."""
 
         async def inspect(container: str) -> tuple[str, Path]:
             return container, NOWHERE

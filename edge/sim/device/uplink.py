@@ -1,4 +1,4 @@
-"""A simulated daemon's end of the broker: reports, and datagrams for neighbours."""
+"""A simulated daemon's MQTT connection: status reports and forwarded mesh datagrams."""
 
 from collections.abc import Callable, Iterable
 from contextlib import suppress
@@ -18,7 +18,7 @@ from node.desired.agent import Agent
 
 @dataclass(slots=True, kw_only=True)
 class Uplink:
-    """What `node.uplink.link` is in life."""
+    """The simulated counterpart of a device's connection to the broker."""
 
     place: Place
     agent: Agent
@@ -29,7 +29,7 @@ class Uplink:
     _boot: int = 0
 
     def __post_init__(self) -> None:
-        """Subscribe to what a node reads."""
+        """Subscribe to the device's topics."""
         name = NodeName(self.place.machine.name)
         self.session = Session(
             place=name,
@@ -42,10 +42,10 @@ class Uplink:
     def report(
         self, replicas: tuple[ReplicaStatus, ...], neighbours: Iterable[Neighbour]
     ) -> bool:
-        """Tell the hub what is true now; return whether it was tried, at least."""
+        """Send a status report to the hub; return False if it should be retried."""
         if not self.session.is_up:
             return True
-        if not self._count_start():
+        if not self._count_boot():
             return False
         self._seq += 1
         report = self.agent.report(
@@ -59,15 +59,15 @@ class Uplink:
         topic = topics.report(FleetName(fleet.FLEET), NodeName(self.place.machine.name))
         return self.place.broker.publish(self.session, topic, data, retain=True)
 
-    def _count_start(self) -> bool:
-        """Number this start, once the disk takes it."""
+    def _count_boot(self) -> bool:
+        """Get a boot number for this start, which needs a disk write."""
         if not self._boot:
             with suppress(StoreError):
                 self._boot = self.place.disk.next_boot()
         return self._boot > 0
 
     def say(self, state: str) -> None:
-        """Leave the word that dashboards read."""
+        """Publish the retained online or offline status."""
         topic, payload = self._status(state)
         self.place.broker.publish(self.session, topic, payload, retain=True)
 
@@ -78,9 +78,9 @@ class Uplink:
         )
 
     def pass_on(self, device: str, datagram: bytes) -> None:
-        """Leave a mesh datagram at the broker."""
-        to = self.place.name_of(device)
-        if to:
+        """Send a mesh datagram to another device through the broker."""
+        target = self.place.name_of(device)
+        if target:
             me = NodeName(self.place.machine.name)
-            topic = topics.mesh(FleetName(fleet.FLEET), NodeName(to), me)
+            topic = topics.mesh(FleetName(fleet.FLEET), NodeName(target), me)
             self.place.broker.publish(self.session, topic, datagram, retain=False)

@@ -1,6 +1,6 @@
-"""What the daemon does to containers: the real plans, performed in virtual time.
+"""The reconcile loop of a simulated daemon: real plans, performed in virtual time.
 
-It takes its turns as `node.reconcile.loop` does, but sees its containers at once.
+It works like `node.reconcile.loop`, but sees changes to its containers immediately.
 """
 
 from collections.abc import Callable
@@ -23,53 +23,53 @@ from node.reconcile.health import Pulse
 from node.reconcile.planner import Chain, History, Observed, Plan
 
 ASKS_EVERY = 0.02
-"""Seconds between two looks whether the voters have written something down."""
+"""Seconds between checks whether the voters have recorded a job attempt."""
 
 
 @dataclass(slots=True, kw_only=True)
 class Work:
-    """One daemon's work: `turn` decides, and what it began comes back by itself."""
+    """Plans container actions in `reconcile`, and performs them asynchronously."""
 
     agent: Agent
     site: SimSite
     box: Containers
     later: Callable[[float, Callable[[], None]], None]
-    """Do something after so many seconds, if this daemon still lives."""
+    """Runs an action after so many seconds, if the daemon is still alive."""
     look: Callable[[], None]
     runs: SimRuns
     statuses: tuple[ReplicaStatus, ...] = ()
     _history: History = field(default_factory=dict)
-    _pulses: dict[str, Pulse] = field(default_factory=dict)
+    _probes: dict[str, Pulse] = field(default_factory=dict)
     _busy: set[str] = field(default_factory=set)
-    """Keys of chains in flight."""
-    _noted: dict[str, float] = field(default_factory=dict)
-    """What voters are to write down before a job starts → until when."""
+    """Keys of the action chains in progress."""
+    _vote_deadlines: dict[str, float] = field(default_factory=dict)
+    """Job attempt that the voters must record before it starts → deadline."""
 
     def turn(self) -> float:
-        """Look, plan and begin what is due; return when to come back at the latest."""
+        """Plan and start the due actions; return the latest time for the next pass."""
         agent, now = self.agent, self.site.clock()
         agent.change_in_time()
         agent.staged.count(now)
-        sighting = self._sighting()
+        inventory = self._inventory()
         newer = self.runs.turn(
-            agent.replicas(), sighting.containers, self._busy, self._history
+            agent.replicas(), inventory.containers, self._busy, self._history
         )
         replicas = (*agent.older(), *newer)
         probe_at = self._probe(replicas, now)
         observed = Observed(
             standbys=agent.standbys(),
-            sighting=sighting,
+            sighting=inventory,
             jobs=self.runs.stands,
             provided=dict(self.box.provided),
-            verdicts={life: pulse.verdict for life, pulse in self._pulses.items()},
+            verdicts={life: pulse.verdict for life, pulse in self._probes.items()},
             busy=frozenset(self._busy),
             clock=max(agent.device.clock(), agent.ledger.floor),
         )
         plan = planner.plan(replicas, observed, self._history, self.box.host, now)
         self._history, self.statuses = plan.history, plan.statuses
-        failing = self._judge(plan, now)
+        failing = self._check_rollouts(plan, now)
         for chain in plan.chains:
-            if chain.key not in failing:  # no repair of what is given up
+            if chain.key not in failing:  # do not repair a revision that has failed
                 self._busy.add(chain.key)
                 self._perform(chain)
         agent.here = Here(
@@ -81,62 +81,64 @@ class Work:
         times = (probe_at, plan.wake_at, agent.staged.trials.wake_at())
         return min(each for each in times if each is not None)
 
-    def _sighting(self) -> Sighting:
-        """Return what is here, but for containers whose signed document was lost."""
+    def _inventory(self) -> Sighting:
+        """Return the containers, except those whose signed document was lost."""
         agent = self.agent
-        kept = agent.untouchable()
+        untouchable = agent.untouchable()
         lost = agent.staged.lost(agent.places, agent.revisions)
-        known = (
+        containers = (
             each
             for each in self.box.made.values()
-            if each.slot not in kept and (each.slot, each.version) not in lost
+            if each.slot not in untouchable and (each.slot, each.version) not in lost
         )
-        return Sighting(containers=tuple(known), images=frozenset(self.box.images))
+        return Sighting(containers=tuple(containers), images=frozenset(self.box.images))
 
     def _probe(self, replicas: tuple[Replica, ...], now: float) -> float:
-        """Probe what has a health check until it answers: none falls silent later.
+        """Probe containers until they are healthy; return the time of the next probe.
 
-        Returns when to probe again.
+        In the simulator, a healthy container never becomes unhealthy.
         """
         checks = {each.slot: each.workload.health for each in replicas}
-        pulses: dict[str, Pulse] = {}
+        probes: dict[str, Pulse] = {}
         for each in self.box.made.values():
             check = checks.get(each.slot)
             if check is None or not each.is_running:
                 continue
-            pulse = self._pulses.get(each.life) or health.begin(now, check)
-            if pulse.verdict != "healthy" and now >= pulse.next_at:
-                answers_at = self.box.running[each.id].answers_at
-                problem = "" if answers_at <= self.box.kernel.now else "no answer"
-                pulse = health.record(pulse, check, now, problem)
-            pulses[each.life] = pulse
-        self._pulses = pulses
-        waiting = (e.next_at for e in pulses.values() if e.verdict != "healthy")
+            probe = self._probes.get(each.life) or health.begin(now, check)
+            if probe.verdict != "healthy" and now >= probe.next_at:
+                ready_at = self.box.running[each.id].answers_at
+                problem = "" if ready_at <= self.box.kernel.now else "no answer"
+                probe = health.record(probe, check, now, problem)
+            probes[each.life] = probe
+        self._probes = probes
+        waiting = (e.next_at for e in probes.values() if e.verdict != "healthy")
         return min(waiting, default=NEVER)
 
-    def _judge(self, plan: Plan, now: float) -> AbstractSet[str]:
-        """Give up versions on trial that have failed; return their slots."""
-        looks = []
+    def _check_rollouts(self, plan: Plan, now: float) -> AbstractSet[str]:
+        """Roll back revisions that failed their bake time; return their slots."""
+        observations = []
         for each in plan.statuses:
             trail = plan.history[each.slot]
-            looks.append(health.look_at(each, trail, self._pulses.get(trail.life)))
-        found = self.agent.watch(looks, now)
-        for slot, reason in found.failing.items():
+            observations.append(
+                health.look_at(each, trail, self._probes.get(trail.life))
+            )
+        result = self.agent.watch(observations, now)
+        for slot, reason in result.failing.items():
             self.agent.condemn(slot, reason, "")
-        if found.proved or found.failing:
+        if result.proved or result.failing:
             self.look()
-        return found.failing.keys()
+        return result.failing.keys()
 
     def _perform(self, chain: Chain, index: int = 0) -> None:
-        """Perform a chain from one of its actions on."""
+        """Perform a chain of actions, starting at ``index``."""
         now = self.site.clock()
         try:
             if index < len(chain.actions):
-                if not self._is_written(chain.actions[index]):
+                if not self._is_recorded(chain.actions[index]):
                     self.later(ASKS_EVERY, partial(self._perform, chain, index))
                     return
-                go_on = partial(self._perform, chain, index + 1)
-                self._begin(chain.actions[index], go_on)
+                proceed = partial(self._perform, chain, index + 1)
+                self._begin(chain.actions[index], proceed)
                 return
             self._history = outcome.performed(self._history, chain, now)
         except EdgeError as error:
@@ -145,33 +147,33 @@ class Work:
         self._busy.discard(chain.key)
         self.look()
 
-    def _begin(self, action: Action, go_on: Callable[[], None]) -> None:
-        """Begin an action, a start only if the site lets it."""
+    def _begin(self, action: Action, proceed: Callable[[], None]) -> None:
+        """Start an action. A container start must first pass admission."""
         if isinstance(action, Start):
             self.site.admit_at_once(action.slot, action.container)
             self.agent.staged.begin(action.slot, action.version)
             self.runs.begin(action.slot, action.version)
         terms = {slot: each.term for slot, each in self.agent.places.items()}
-        self.box.perform(action, terms, lambda: self.later(0.0, go_on))
+        self.box.perform(action, terms, lambda: self.later(0.0, proceed))
 
-    def _is_written(self, action: Action) -> bool:
-        """Return whether the voters wrote down which attempt of a job is to start.
+    def _is_recorded(self, action: Action) -> bool:
+        """Return whether the voters have recorded the job attempt that is to start.
 
-        Raises `RuntimeFailure` where they do not.
+        Raises `RuntimeFailure` if too few do so in time.
         """
         if not isinstance(action, Start) or not (note := self.runs.note(action.slot)):
             return True
         now, leasing = self.site.clock(), self.site.failover.leasing
-        until = self._noted.get(note)
-        if until is None:
-            self._noted[note] = now + WITHIN
+        deadline = self._vote_deadlines.get(note)
+        if deadline is None:
+            self._vote_deadlines[note] = now + WITHIN
             self.site.write_down(action.slot, note)
             self.look()
             return False
         if leasing.has_written(action.slot, note):
-            del self._noted[note]
+            del self._vote_deadlines[note]
             return True
-        if now < until:
+        if now < deadline:
             return False
-        del self._noted[note]
-        raise RuntimeFailure(f"cannot start {action.slot}: too few voters wrote")
+        del self._vote_deadlines[note]
+        raise RuntimeFailure(f"cannot start {action.slot}: too few voters recorded it")

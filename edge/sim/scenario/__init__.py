@@ -1,1 +1,1 @@
-"""Open this to change what is played, and what goes wrong in it."""
+"""Simulation scenarios: the fleet, its deployments and its faults."""

@@ -1,4 +1,4 @@
-"""Worlds drawn from a seed: ordinary bad days, the strict campaign, the quiet one."""
+"""Generate random scenarios from a seed, for each kind of simulation."""
 
 from collections.abc import Callable, Mapping
 from dataclasses import replace
@@ -16,47 +16,46 @@ STRICT_FOR = 360.0
 JOBS_FOR = 300.0
 QUIET_FOR = 3600.0
 ROUGH = Weather(loss=0.2, delay=0.05, jitter=0.2)
-"""20 % loss, 50 to 250 ms: the worst in which nobody may be taken for dead."""
+"""20 % loss and 50 to 250 ms: the worst that must not cause a false failover."""
 
 
 def workload(name: str, failover: str, replicas: int = 0, **more: object) -> Workload:
-    """Return an invented workload."""
-    given = {"name": name, "failover": failover, "replicas": replicas, **more}
-    return Workload(image=fleet.image("registry.example/app:1"), **given)  # type: ignore[arg-type]
+    fields = {"name": name, "failover": failover, "replicas": replicas, **more}
+    return Workload(image=fleet.image("registry.example/app:1"), **fields)  # type: ignore[arg-type]
 
 
 def general(seed: int) -> Scenario:
-    """Return a fleet of one or two sites on a bad day."""
+    """Return a fleet of one or two sites with random faults of all kinds."""
     rng = _rng(seed, "general")
     sites = rng.choice([{"a": 2}, {"a": 3}, {"a": 3}, {"a": 5}, {"a": 3, "b": 2}])
     policy: Rejoin = rng.choice(["keep_original", "keep_taker", "keep_longest"])
     web = workload("web", "available", rng.randint(1, 3), rejoin=policy)
     fixed = workload("fixed", "none", 1)
-    weather = rng.choice([CLEAN, CLEAN, Weather(loss=0.05), ROUGH])
-    rec = workload("rec", "strict", 1, lease=_lease(weather, rng))
+    quality = rng.choice([CLEAN, CLEAN, Weather(loss=0.05), ROUGH])
+    rec = workload("rec", "strict", 1, lease=_lease(quality, rng))
     scenario = Scenario(
         seed=seed,
         sites=sites,
         deployments={"web": (web, fixed), "rec": (rec,)},
         lasts=GENERAL_FOR,
-        weather=weather,
+        weather=quality,
     )
     names = tuple(each.name for each in fleet.machines(sites))
-    dice = Dice(nodes=names, lasts=GENERAL_FOR, has_voters=len(sites) == 1)
-    return replace(scenario, faults=faults.draw(dice, rng))
+    config = Dice(nodes=names, lasts=GENERAL_FOR, has_voters=len(sites) == 1)
+    return replace(scenario, faults=faults.draw(config, rng))
 
 
 def sites(seed: int) -> Scenario:
-    """Return two or three sites that have one of each workload, on a bad day.
+    """Return two or three sites with per-site workloads and random faults.
 
-    Some of these share a device.
+    Some of the workloads are co-located on one device.
     """
     rng = _rng(seed, "sites")
-    found = rng.choice([{"a": 2, "b": 2}, {"a": 3, "b": 2}, {"a": 3, "b": 1, "c": 2}])
+    sizes = rng.choice([{"a": 2, "b": 2}, {"a": 3, "b": 2}, {"a": 3, "b": 1, "c": 2}])
     policy: Rejoin = rng.choice(["keep_original", "keep_taker", "keep_longest"])
-    weather = rng.choice([CLEAN, CLEAN, Weather(loss=0.05), ROUGH])
+    quality = rng.choice([CLEAN, CLEAN, Weather(loss=0.05), ROUGH])
     broker = workload("broker", "available", rejoin=policy, every="site")
-    till = workload("till", "strict", lease=_lease(weather, rng), every="site")
+    till = workload("till", "strict", lease=_lease(quality, rng), every="site")
     fixed = workload("fixed", "none", sites=("a",), every="site")
     web = workload("web", "available", rng.randint(1, 2))
     shop = [
@@ -64,11 +63,11 @@ def sites(seed: int) -> Scenario:
         for name, count in (("db", 1), ("api", 2))
     ]
     near = [workload(each, "available", every="site") for each in ("log", "view")]
-    names = tuple(each.name for each in fleet.machines(found))
-    dice = Dice(nodes=names, lasts=GENERAL_FOR, has_voters=False)
+    names = tuple(each.name for each in fleet.machines(sizes))
+    config = Dice(nodes=names, lasts=GENERAL_FOR, has_voters=False)
     return Scenario(
         seed=seed,
-        sites=found,
+        sites=sizes,
         deployments={
             "iot": (broker, fixed),
             "till": (till,),
@@ -78,31 +77,31 @@ def sites(seed: int) -> Scenario:
         },
         together=frozenset({"shop", "near"}),
         lasts=GENERAL_FOR,
-        weather=weather,
-        faults=faults.draw(dice, rng),
+        weather=quality,
+        faults=faults.draw(config, rng),
     )
 
 
 def strict(seed: int) -> Scenario:
-    """Return one ``strict`` replica at a site of 2, 3 or 5, on a very bad day."""
+    """Return one ``strict`` replica at a site of 2, 3 or 5, with many faults."""
     rng = _rng(seed, "strict")
     count = (2, 3, 5)[seed % 3]
-    weather = rng.choice([CLEAN, CLEAN, CLEAN, Weather(loss=0.1), ROUGH])
-    rec = workload("rec", "strict", 1, lease=_lease(weather, rng))
+    quality = rng.choice([CLEAN, CLEAN, CLEAN, Weather(loss=0.1), ROUGH])
+    rec = workload("rec", "strict", 1, lease=_lease(quality, rng))
     scenario = Scenario(
         seed=seed,
         sites={"a": count},
         deployments={"rec": (rec,)},
         lasts=STRICT_FOR,
-        weather=weather,
+        weather=quality,
     )
     names = tuple(f"n{each + 1}" for each in range(count))
-    dice = Dice(nodes=names, lasts=STRICT_FOR, most=30, weights=faults.STRICT)
-    return replace(scenario, faults=faults.draw(dice, rng))
+    config = Dice(nodes=names, lasts=STRICT_FOR, most=30, weights=faults.STRICT)
+    return replace(scenario, faults=faults.draw(config, rng))
 
 
 def jobs(seed: int) -> Scenario:
-    """Return a site with work that ends, on a day with many power cuts."""
+    """Return a site that runs jobs, with many power losses."""
     rng = _rng(seed, "jobs")
     count = rng.choice([2, 3, 3, 5])
     minutely = Run(at="* * * * *", retries=rng.randint(0, 2), late=30.0)
@@ -112,8 +111,8 @@ def jobs(seed: int) -> Scenario:
         workload("backup", "none", 1, run=minutely),
         workload("count", "available", 1, run=once),
     )
-    weather = rng.choice([CLEAN, CLEAN, Weather(loss=0.05), ROUGH])
-    lease = _lease(weather, rng)
+    quality = rng.choice([CLEAN, CLEAN, Weather(loss=0.05), ROUGH])
+    lease = _lease(quality, rng)
     pay = (
         workload("pay", "strict", 1, lease=lease, run=once),
         workload("bill", "strict", 1, lease=lease, run=minutely),
@@ -121,7 +120,7 @@ def jobs(seed: int) -> Scenario:
     close = workload("close", "strict", lease=lease, every="site", run=minutely)
     evening = _workflow(rng.choice([minutely, once]), rng)
     names = tuple(f"n{each + 1}" for each in range(count))
-    dice = Dice(nodes=names, lasts=JOBS_FOR, most=20, weights=faults.JOBS)
+    config = Dice(nodes=names, lasts=JOBS_FOR, most=20, weights=faults.JOBS)
     return Scenario(
         seed=seed,
         sites={"a": count},
@@ -129,13 +128,13 @@ def jobs(seed: int) -> Scenario:
         together=frozenset({"evening"}),
         lasts=JOBS_FOR,
         failures=0.3,
-        weather=weather,
-        faults=faults.draw(dice, rng),
+        weather=quality,
+        faults=faults.draw(config, rng),
     )
 
 
 def quiet(seed: int, lasts: float = QUIET_FOR) -> Scenario:
-    """Return five healthy devices on a bad network, one of them busy."""
+    """Return five healthy devices on a bad network, one with a busy CPU."""
     web = workload("web", "available", 3)
     rec = workload("rec", "strict", 1)
     return Scenario(
@@ -157,21 +156,21 @@ KINDS: Mapping[str, Callable[[int], Scenario]] = {
 }
 
 
-def _workflow(cause: Run, rng: Random) -> tuple[Workload, ...]:
-    """Return three steps for each site, the last one for when the second has failed."""
-    failover = rng.choice(["none", "available"])  # no `strict` shares its device
+def _workflow(trigger: Run, rng: Random) -> tuple[Workload, ...]:
+    """Return a three-step workflow per site; the last runs if the second fails."""
+    failover = rng.choice(["none", "available"])  # `strict` cannot be co-located
     step = Run(retries=rng.randint(0, 1))
     return (
-        workload("collect", failover, every="site", run=cause),
+        workload("collect", failover, every="site", run=trigger),
         workload("send", failover, every="site", run=step, needs=("collect",)),
         workload("alarm", failover, every="site", run=step, needs=("send:failed",)),
     )
 
 
-def _lease(weather: Weather, rng: Random) -> float:
-    """Return a lease that the network allows: a short one needs a good one."""
-    return rng.choice([8.0, 15.0] if weather.loss else [3.0, 4.0, 8.0, 8.0, 15.0])
+def _lease(quality: Weather, rng: Random) -> float:
+    """Return a lease duration. Short leases need a network without loss."""
+    return rng.choice([8.0, 15.0] if quality.loss else [3.0, 4.0, 8.0, 8.0, 15.0])
 
 
 def _rng(seed: int, purpose: str) -> Random:
-    return Random(f"{seed} {purpose}")  # noqa: S311 - a game, not a secret
+    return Random(f"{seed} {purpose}")  # noqa: S311 - not for security

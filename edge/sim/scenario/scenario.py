@@ -1,4 +1,4 @@
-"""What a world is played from: plain data."""
+"""The input of a simulation."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
@@ -10,22 +10,22 @@ from edge.sim.scenario.faults import Fault
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Scenario:
-    """A fleet, what runs in it, and its bad luck."""
+    """A fleet, its deployments and the faults that it will suffer."""
 
     seed: int
     sites: Mapping[str, int]
-    """How many devices each site has."""
+    """Site → number of devices."""
     deployments: Mapping[str, tuple[Workload, ...]]
     lasts: float
     together: frozenset[str] = frozenset()
-    """Deployments whose workloads share a device."""
+    """Deployments whose workloads are co-located on one device."""
     weather: Weather = CLEAN
     faults: tuple[Fault, ...] = ()
     labels: Mapping[str, Mapping[str, str]] = field(default_factory=dict)
-    """Labels by name of the device."""
+    """Device name → labels."""
     voters: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
-    """Who votes by site, where it is not all of a site's devices."""
+    """Site → voters, for sites where not all devices vote."""
     busy: tuple[str, ...] = ()
-    """Devices whose processor somebody else wants as well."""
+    """Devices whose CPU is overloaded by another process."""
     failures: float = 0.0
-    """The share of jobs that fail."""
+    """The fraction of job runs that fail."""

@@ -1,1 +1,1 @@
-"""Open this to change what must hold in every world, and how it is told."""
+"""The results of a simulation: invariant checks, and a summary of each replica."""

@@ -1,4 +1,4 @@
-"""What became of each replica of a world: gaps, takeovers, doubled seconds, its end."""
+"""Summarise each replica after a simulation: downtime, failovers and duplicates."""
 
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
@@ -11,57 +11,57 @@ from edge.sim.device.runtime import Interval
 from edge.sim.world import World
 
 Span = tuple[float, float]
-"""From, to."""
+"""Start and end, in simulated seconds."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Fate:
-    """One replica's story; times are the world's."""
+    """The history of one replica, in simulated time."""
 
     slot: str
     gaps: tuple[Span, ...] = ()
-    """When nobody answered, after it had answered once or should have."""
+    """The periods in which no copy responded although one should have."""
     takeovers: int = 0
     doubled: float = 0.0
-    """Seconds in which more than one copy ran."""
+    """How long more than one copy ran."""
     nodes: tuple[str, ...] = ()
-    """Who runs it at the end."""
+    """The devices that run it at the end."""
     term: int = 0
     why: str = ""
-    """Why nobody does."""
+    """Why no device runs it at the end, or ""."""
     job: str = ""
-    """Of work that ends: how it stands, by the word of who has it."""
+    """For a job: its state according to the device that owns it."""
 
     @property
     def gone(self) -> float:
-        """Return for how many seconds nobody answered."""
+        """Return the total length of the gaps in seconds."""
         return sum(end - begin for begin, end in self.gaps)
 
 
-def fates(world: World, since: float) -> tuple[Fate, ...]:
-    """Return what became of everything that was to run; ``since``: who looked on."""
-    placement = world.hub.state.placement
-    ran = (each.slot for each in world.record)
+def fates(simulation: World, since: float) -> tuple[Fate, ...]:
+    """Summarise every replica, counting from the time ``since``."""
+    placement = simulation.hub.state.placement
+    ran = (each.slot for each in simulation.record)
     unplaced = (each.slot for each in placement.unplaced)
-    slots = {*world.slots, *placement.places, *unplaced, *ran}
-    return tuple(_fate(world, str(slot), since) for slot in sorted(slots))
+    slots = {*simulation.slots, *placement.places, *unplaced, *ran}
+    return tuple(_summarise(simulation, str(slot), since) for slot in sorted(slots))
 
 
-def holders(record: Iterable[Interval], at: float) -> Iterator[Interval]:
-    """Yield what ran at a moment, by replica."""
-    found = (
+def holders(runs: Iterable[Interval], at: float) -> Iterator[Interval]:
+    """Yield the container runs that were active at a time, sorted by slot."""
+    active = (
         each
-        for each in record
+        for each in runs
         if each.began_at <= at and (each.ended_at is None or each.ended_at > at)
     )
-    yield from sorted(found, key=lambda each: (each.slot, each.node))
+    yield from sorted(active, key=lambda each: (each.slot, each.node))
 
 
-def _fate(world: World, slot: str, since: float) -> Fate:
-    now = world.kernel.now
-    runs = [each for each in world.record if each.slot == slot]
+def _summarise(simulation: World, slot: str, since: float) -> Fate:
+    now = simulation.kernel.now
+    runs = [each for each in simulation.record if each.slot == slot]
     last = list(holders(runs, now))
-    job = _job(world.nodes, Slot(slot))
+    job = _job(simulation.nodes, Slot(slot))
     return Fate(
         slot=slot,
         job=job,
@@ -70,12 +70,12 @@ def _fate(world: World, slot: str, since: float) -> Fate:
         doubled=_doubled(runs, since, now),
         nodes=tuple(each.node for each in last),
         term=max((each.term for each in last), default=0),
-        why="" if last else _why(world, slot),
+        why="" if last else _down_reason(simulation, slot),
     )
 
 
 def _takeovers(runs: Iterable[Interval], since: float) -> int:
-    """Return how often a copy began elsewhere than the one before, in a higher term."""
+    """Count the starts on another device in a higher term."""
     began = sorted(runs, key=lambda each: each.began_at)
     return sum(
         after.began_at >= since
@@ -86,7 +86,7 @@ def _takeovers(runs: Iterable[Interval], since: float) -> int:
 
 
 def _awake(run: Interval, begin: float, now: float) -> Iterator[Span]:
-    """Yield when a copy was there, from ``begin`` on; a sleeping machine is not."""
+    """Yield the periods from ``begin`` in which a run was not suspended."""
     end = now if run.ended_at is None else run.ended_at
     for slept_at, woke_at in [*run.sleeps, (end, end)]:
         if min(slept_at, end) > begin:
@@ -95,9 +95,9 @@ def _awake(run: Interval, begin: float, now: float) -> Iterator[Span]:
 
 
 def _changes(spans: Iterable[Span]) -> list[tuple[float, int]]:
-    """Return when one copy more or less was there, in order."""
-    found = [(at, step) for begin, end in spans for at, step in ((begin, 1), (end, -1))]
-    return sorted(found, key=lambda each: (each[0], -each[1]))
+    """Return the times at which the number of copies rose or fell, in order."""
+    steps = [(at, step) for begin, end in spans for at, step in ((begin, 1), (end, -1))]
+    return sorted(steps, key=lambda each: (each[0], -each[1]))
 
 
 def _gaps(runs: Iterable[Interval], since: float, now: float) -> Iterator[Span]:
@@ -125,32 +125,34 @@ def _doubled(runs: Iterable[Interval], since: float, now: float) -> float:
     return total
 
 
-def _why(world: World, slot: str) -> str:
-    """Return what the devices say of a replica that nobody runs, or the hub."""
-    said = _said(world.nodes, Slot(slot))
-    if said:
-        return said
-    for each in world.hub.state.placement.unplaced:
+def _down_reason(simulation: World, slot: str) -> str:
+    """Return why a replica is not running, according to the devices or the hub."""
+    reason = _device_reason(simulation.nodes, Slot(slot))
+    if reason:
+        return reason
+    for each in simulation.hub.state.placement.unplaced:
         if each.slot == slot:
             return explain(each)
-    place = world.hub.state.placement.places.get(Slot(slot))
-    node = world.nodes.get(place) if place else None
+    assigned = simulation.hub.state.placement.places.get(Slot(slot))
+    node = simulation.nodes.get(assigned) if assigned else None
     if node is not None and not node.is_on:
-        return f"{node.name} is off and nobody may take {replica_of(Slot(slot))} over"
+        return (
+            f"{node.name} is off and no device may take {replica_of(Slot(slot))} over"
+        )
     return "it has not started yet"
 
 
 def _job(nodes: Mapping[str, Node], slot: Slot) -> str:
     for name, node in sorted(nodes.items()):
-        stand = node.daemon.work.runs.stands.get(slot) if node.daemon else None
-        if stand is not None:
+        status = node.daemon.work.runs.stands.get(slot) if node.daemon else None
+        if status is not None:
             return " · ".join(
-                each for each in (name, stand.state, stand.reason) if each
+                each for each in (name, status.state, status.reason) if each
             )
     return ""
 
 
-def _said(nodes: Mapping[str, Node], slot: Slot) -> str:
+def _device_reason(nodes: Mapping[str, Node], slot: Slot) -> str:
     for name, node in sorted(nodes.items()):
         outcome = node.daemon.site.outcome if node.daemon else None
         if outcome is None:

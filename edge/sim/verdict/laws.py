@@ -1,14 +1,15 @@
-"""What must hold whatever goes wrong; each law returns sentences about who broke it.
+"""The invariants that must hold under any fault. Each check returns its violations.
 
-- Only what the operator signed runs, and what belongs to a site runs there.
-- Documents and terms on a device never go back, unless its disk did.
-- At most one copy of a ``strict`` replica runs at any instant. The one exception is a
-  machine that slept through the end of its lease: from its waking until the guard's
-  next look its copy is *fenced*, because its term is lower.
-- No run of a job is started more often than was signed, and no step before its turn.
-- Some time after the last fault every replica runs exactly once, and what shares a
-  device is on one.
-- Nobody's memory grows without end.
+* Only what the operator signed runs, and per-site workloads run at their site.
+* Document versions and terms on a device never decrease, unless its disk was restored.
+* At most one copy of a ``strict`` replica runs at any instant (no split brain). The one
+  exception is a machine that was suspended when its lease expired: from its resume
+  until the guard's next check, its copy is *fenced* by its lower term.
+* No job run starts more often than its retries allow, and no workflow step starts
+  before its dependencies.
+* Some time after the last fault, every replica runs exactly once, and co-located
+  workloads share a device.
+* No data structure grows without bound.
 """
 
 from collections.abc import Iterable, Iterator, Mapping
@@ -23,14 +24,14 @@ from edge.runs import needs
 from edge.sim.device.runtime import GUARD_EVERY, KILL, NEVER, Interval
 
 FENCED_FOR = GUARD_EVERY + KILL[1] + 0.01
-"""Seconds after waking in which the guard must have ended what has no lease."""
+"""Time after a resume within which the guard must kill containers without a lease."""
 Span = tuple[float, float, bool]
-"""From, to, and whether the copy may be behind the fence."""
+"""Start, end, and whether the copy may be fenced in that period."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Overlap:
-    """Two copies of one ``strict`` replica at the same time."""
+    """A split brain: two copies of one ``strict`` replica ran at the same time."""
 
     slot: str
     one: Interval
@@ -39,77 +40,79 @@ class Overlap:
     seconds: float
 
     def __str__(self) -> str:
-        """Return it as a sentence."""
-        who = f"{self.one.node} (term {self.one.term})"
-        whom = f"{self.other.node} (term {self.other.term})"
-        long = f"for {self.seconds:.3f} s from {self.at:.3f} s"
-        return f"strict {self.slot} ran on {who} and on {whom} {long}"
+        first = f"{self.one.node} (term {self.one.term})"
+        second = f"{self.other.node} (term {self.other.term})"
+        period = f"for {self.seconds:.3f} s from {self.at:.3f} s"
+        return f"strict {self.slot} ran on {first} and on {second} {period}"
 
 
-def overlaps(record: Iterable[Interval], now: float) -> list[Overlap]:
-    """Return every moment at which a ``strict`` replica ran twice, un-fenced."""
+def overlaps(history: Iterable[Interval], now: float) -> list[Overlap]:
+    """Return every overlap of two unfenced copies of a ``strict`` replica."""
     by_slot: dict[str, list[Interval]] = {}
-    for each in record:
+    for each in history:
         if each.is_strict:
             by_slot.setdefault(each.slot, []).append(each)
     return [
-        found
+        overlap
         for _, runs in sorted(by_slot.items())
         for one, other in combinations(runs, 2)
-        if (found := _overlap(one, other, now))
+        if (overlap := _overlap(one, other, now))
     ]
 
 
 def unsigned(
-    record: Iterable[Interval],
+    history: Iterable[Interval],
     signed: Mapping[tuple[str, int], Deployment],
     sites: Mapping[str, str],
 ) -> list[str]:
-    """Return what ran and was never signed so; ``sites`` are those of the devices."""
+    """Report containers that ran unsigned, or at the wrong site.
+
+    ``sites`` maps each device to its site.
+    """
     return [
-        f"{each.slot} version {each.version} ran on {each.node}: nobody signed that"
-        for each in record
+        f"{each.slot} revision {each.version} ran on {each.node} but was never signed"
+        for each in history
         if _workload(each, signed) is None
         or not slot_kinds.is_at(each.slot, sites[each.node])
     ]
 
 
 def once(
-    record: Iterable[Interval], wanted: Iterable[str], *, is_down: frozenset[str]
+    history: Iterable[Interval], slots: Iterable[str], *, is_down: frozenset[str]
 ) -> list[str]:
-    """Return what does not run exactly once now; ``is_down``: devices without power."""
-    running: dict[str, list[str]] = {slot: [] for slot in wanted}
-    for each in record:
+    """Report slots that do not run exactly once; ``is_down`` are unpowered devices."""
+    running: dict[str, list[str]] = {slot: [] for slot in slots}
+    for each in history:
         if each.is_running and each.node not in is_down:
             running.setdefault(each.slot, []).append(each.node)
     return [
-        f"{slot} runs on {', '.join(nodes) or 'nobody'} at the end"
+        f"{slot} runs on {', '.join(nodes) or 'no device'} at the end"
         for slot, nodes in sorted(running.items())
         if len(nodes) != 1
     ]
 
 
 def repeated(
-    record: Iterable[Interval], signed: Mapping[tuple[str, int], Deployment]
+    history: Iterable[Interval], signed: Mapping[tuple[str, int], Deployment]
 ) -> list[str]:
-    """Return which runs of jobs were started too often, or again after their end.
+    """Report job runs that were started too often, or again after success.
 
-    Where a device dies with the news that a run is done, a neighbour may use up the
-    retries; one that takes an ``available`` job over may begin the run anew.
+    If a device dies before it reports a finished run, another may use up the retries. A
+    device that takes over an ``available`` job may start the run again.
     """
     starts: dict[tuple[str, str], list[Interval]] = {}
     allowed: dict[tuple[str, str], int] = {}
-    for each in record:
-        found = _workload(each, signed)
-        if each.attempt is None or found is None or found.run is None:
+    for each in history:
+        workload = _workload(each, signed)
+        if each.attempt is None or workload is None or workload.run is None:
             continue
-        where = f" on {each.node}" if found.failover == "available" else ""
+        where = f" on {each.node}" if workload.failover == "available" else ""
         key = (each.attempt.run, where)
         starts.setdefault(key, []).append(each)
-        is_done = found.failover == "none" and _is_done(starts[key][:-1])
-        allowed[key] = 0 if is_done else found.run.retries + 1
+        is_done = workload.failover == "none" and _is_done(starts[key][:-1])
+        allowed[key] = 0 if is_done else workload.run.retries + 1
     return [
-        f"{run} was started{where} {len(runs)} times, the last one against its rules"
+        f"{run} was started{where} {len(runs)} times, more often than allowed"
         for (run, where), runs in sorted(starts.items())
         if len(runs) > allowed[run, where]
     ]
@@ -120,15 +123,15 @@ def _is_done(runs: Iterable[Interval]) -> bool:
 
 
 def early(
-    record: Iterable[Interval], signed: Mapping[tuple[str, int], Deployment]
+    history: Iterable[Interval], signed: Mapping[tuple[str, int], Deployment]
 ) -> list[str]:
-    """Return steps that began before what they need was done on their device.
+    """Report workflow steps that began before a dependency finished on their device.
 
-    What it handed on is nowhere else.
+    The dependency's output exists only on that device.
     """
-    found: list[str] = []
+    violations: list[str] = []
     done: dict[tuple[str, str], float] = {}
-    for each in record:
+    for each in history:
         workload = _workload(each, signed)
         if each.attempt is None or workload is None:
             continue
@@ -138,30 +141,32 @@ def early(
             before = f"{deployment}/{need.workload}@{run.partition('@')[2]}"
             done_at = done.get((each.node, before), NEVER)
             if need.outcome == "done" and each.began_at < done_at:
-                found.append(f"{run} began on {each.node} before {before} was done")
+                violations.append(
+                    f"{run} began on {each.node} before {before} was done"
+                )
         if each.code == 0 and each.ended_at is not None:
             done.setdefault((each.node, run), each.ended_at)
-    return found
+    return violations
 
 
-def undone(record: Iterable[Interval], jobs: Iterable[str]) -> list[str]:
-    """Return which jobs that run once for each version never began."""
-    begun = {each.slot for each in record}
+def undone(history: Iterable[Interval], jobs: Iterable[str]) -> list[str]:
+    """Report the one-off jobs that never started."""
+    begun = {each.slot for each in history}
     return [f"{each} never began" for each in jobs if each not in begun]
 
 
-def apart(record: Iterable[Interval], joined: Iterable[str]) -> list[str]:
-    """Return what runs without the others of its device; ``joined``: deployments."""
+def apart(history: Iterable[Interval], colocated: Iterable[str]) -> list[str]:
+    """Report ``colocated`` deployments whose workloads run on several devices."""
     nodes: dict[tuple[str, str], set[str]] = {}
-    names = set(joined)
-    for each in record:
+    names = set(colocated)
+    for each in history:
         if each.is_running and (name := deployment_of(each.slot)) in names:
-            place = (name, together.place(each.slot))
-            nodes.setdefault(place, set()).add(each.node)
+            group = (name, together.place(each.slot))
+            nodes.setdefault(group, set()).add(each.node)
     return [
-        f"{name} ({place}) is on {', '.join(sorted(found))}, not on one device"
-        for (name, place), found in sorted(nodes.items())
-        if len(found) > 1
+        f"{name} ({group}) is on {', '.join(sorted(devices))}, not on one device"
+        for (name, group), devices in sorted(nodes.items())
+        if len(devices) > 1
     ]
 
 
@@ -180,7 +185,7 @@ def _overlap(one: Interval, other: Interval, now: float) -> Overlap | None:
 
 
 def _spans(run: Interval, now: float) -> Iterator[Span]:
-    """Yield when a copy really ran: not while its machine slept."""
+    """Yield the periods in which a copy ran, without those of a suspend."""
     begin = run.began_at
     end = run.ended_at if run.ended_at is not None else now
     woke: float | None = None
@@ -191,7 +196,7 @@ def _spans(run: Interval, now: float) -> Iterator[Span]:
 
 
 def _awake(begin: float, end: float, woke: float | None) -> Iterator[Span]:
-    """Yield one stretch, the first part of it fenced if it follows a sleep."""
+    """Yield one period; after a resume, its first part counts as fenced."""
     if woke is None:
         if end > begin:
             yield (begin, end, False)
@@ -206,7 +211,7 @@ def _awake(begin: float, end: float, woke: float | None) -> Iterator[Span]:
 def _workload(
     run: Interval, signed: Mapping[tuple[str, int], Deployment]
 ) -> Workload | None:
-    """Return what was signed for a copy, None for nothing."""
+    """Return the signed workload of a container run, or None."""
     deployment = signed.get((deployment_of(run.slot), run.version))
     workloads = deployment.workloads if deployment else ()
     return next((e for e in workloads if slot_kinds.is_of(e, run.slot)), None)

@@ -1,4 +1,4 @@
-"""Play a world, tell it, and say which laws it broke, one sentence each."""
+"""Run a scenario to its end, and report which invariants it violated."""
 
 from dataclasses import dataclass
 
@@ -8,16 +8,18 @@ from edge.sim.verdict import laws
 from edge.sim.world import World
 
 FALSE = frozenset({"dead", "takeover"})
-"""Kinds of events that must not happen while every device is well."""
+"""Event kinds that must not occur while all devices are healthy."""
 
 PATIENCE, MORE = 3, 10.0
-"""How often, and for how many seconds more, a world may go on that has not settled: a
-lease may get lost on a bad network, a copy may be between two runs."""
+"""How often, and by how long, a simulation that has not settled is extended.
+
+A lease may have been lost on a bad network, or a container may be between two runs.
+"""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Verdict:
-    """What came of one world."""
+    """The outcome of a simulation: violations, timeline and trace digest."""
 
     seed: int
     digest: str
@@ -27,70 +29,70 @@ class Verdict:
 
     @property
     def is_good(self) -> bool:
-        """Return whether every law held."""
+        """Return whether all invariants held."""
         return not self.problems
 
 
 def play(scenario: Scenario) -> Verdict:
-    """Play to the end, and judge."""
-    world = World(scenario).run()
+    """Run a scenario until it has settled, and check the invariants."""
+    simulation = World(scenario).run()
     for _ in range(PATIENCE):
-        if is_settled(world):
+        if is_settled(simulation):
             break
-        world.run(world.kernel.now + MORE)
-    return _verdict(world, judge(world))
+        simulation.run(simulation.kernel.now + MORE)
+    return _result(simulation, judge(simulation))
 
 
 def play_quiet(scenario: Scenario) -> Verdict:
-    """Play a world in which nothing is wrong with any device."""
-    world = World(scenario).run()
-    return _verdict(world, judge(world) + false_alarms(world))
+    """Run a scenario with healthy devices, and also report false failovers."""
+    simulation = World(scenario).run()
+    return _result(simulation, judge(simulation) + false_alarms(simulation))
 
 
-def is_settled(world: World) -> bool:
-    """Return whether everything runs exactly once."""
-    return not _unsettled(world)
+def is_settled(simulation: World) -> bool:
+    """Return whether every replica runs exactly once."""
+    return not _unsettled(simulation)
 
 
-def _unsettled(world: World) -> list[str]:
-    found = laws.once(world.record, world.slots, is_down=frozenset())
-    found += laws.undone(world.record, world.jobs)
-    return found + laws.apart(world.record, world.scenario.together)
+def _unsettled(simulation: World) -> list[str]:
+    problems = laws.once(simulation.record, simulation.slots, is_down=frozenset())
+    problems += laws.undone(simulation.record, simulation.jobs)
+    return problems + laws.apart(simulation.record, simulation.scenario.together)
 
 
-def judge(world: World) -> list[str]:
-    """Return what was broken."""
-    now = world.kernel.now
-    found = [str(each) for each in laws.overlaps(world.record, now)]
-    sites = {name: each.machine.site for name, each in world.nodes.items()}
-    found += laws.unsigned(world.record, world.watch.signed, sites)
-    found += laws.repeated(world.record, world.watch.signed)
-    found += laws.early(world.record, world.watch.signed)
-    found += world.watch.broken
-    return found + _unsettled(world)
+def judge(simulation: World) -> list[str]:
+    """Return a message for each violated invariant."""
+    now = simulation.kernel.now
+    problems = [str(each) for each in laws.overlaps(simulation.record, now)]
+    sites = {name: each.machine.site for name, each in simulation.nodes.items()}
+    problems += laws.unsigned(simulation.record, simulation.watch.signed, sites)
+    problems += laws.repeated(simulation.record, simulation.watch.signed)
+    problems += laws.early(simulation.record, simulation.watch.signed)
+    problems += simulation.watch.broken
+    return problems + _unsettled(simulation)
 
 
-def false_alarms(world: World) -> list[str]:
-    """Return deaths and takeovers of devices that were well."""
+def false_alarms(simulation: World) -> list[str]:
+    """Report healthy devices that were declared dead or taken over from."""
     return [
         f"{each.node} at {each.at:.1f} s: {each.kind} {each.slot or ''} {each.text}"
-        for each in world.trace.lines
+        for each in simulation.trace.lines
         if each.kind in FALSE
     ]
 
 
-def _verdict(world: World, problems: list[str]) -> Verdict:
+def _result(simulation: World, problems: list[str]) -> Verdict:
     return Verdict(
-        seed=world.scenario.seed,
-        digest=world.trace.digest,
+        seed=simulation.scenario.seed,
+        digest=simulation.trace.digest,
         problems=tuple(problems),
-        lines=tuple(world.trace.lines),
-        events=world.kernel.events,
+        lines=tuple(simulation.trace.lines),
+        events=simulation.kernel.events,
     )
 
 
 def told(line: Line) -> str:
-    """Return what happened as one line of text."""
+    """Format a timeline entry as one line."""
     term = f" (term {line.term})" if line.term else ""
     subject = f"{line.slot}{term} " if line.slot else ""
     return f"{line.at:9.3f} s  {line.node:<5} {line.kind:<12} {subject}{line.text}"

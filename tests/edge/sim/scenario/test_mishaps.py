@@ -56,7 +56,7 @@ def test_heal_ends_a_partition_and_everything():
 
 def test_what_is_whole_cannot_be_healed():
     """It would hide a slip in the option."""
-    with pytest.raises(ConfigError, match="nothing like it is cut"):
+    with pytest.raises(ConfigError, match="no such link is cut"):
         read(cut=["n1-n2@1s"], heal=["n1-n3@5s"])
 
 
