@@ -308,11 +308,11 @@ class Containers:
         def end() -> None:
             if run.is_running:
                 del self.running[container]
-                made = self.made[container]
-                made = replace(made, state="exited", is_alive=False)
-                if made.attempt is not None and code is not None:
-                    made = replace(made, exit_code=code, exited_at=self._wall)
-                self.made[container] = made
+                exited = self.made[container]
+                exited = replace(exited, state="exited", is_alive=False)
+                if exited.attempt is not None and code is not None:
+                    exited = replace(exited, exit_code=code, exited_at=self._wall)
+                self.made[container] = exited
                 run.ended_at = self.kernel.now
                 run.code = None if run.is_told else code
                 self._log("ended", run, reason)
