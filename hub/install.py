@@ -86,10 +86,8 @@ def _wait_until_listening(settings: Settings) -> None:
             if time.monotonic() < deadline:
                 time.sleep(LOOK_EVERY)
                 continue
-            last_log = machine.do(
-                "journalctl", "-u", UNIT, "-n", "1", "-o", "cat"
-            ).strip()
-            problem = f"cannot reach the hub at {host}:{api.port}: {last_log or error}"
+            log = machine.do("journalctl", "-u", UNIT, "-n", "1", "-o", "cat").strip()
+            problem = f"cannot reach the hub at {host}:{api.port}: {log or error}"
             raise Unreachable(f"{problem}; see `journalctl -u {UNIT}`") from error
         return
 
@@ -105,7 +103,7 @@ def uninstall(options: Setup, *, purge: bool) -> None:
     machine.need_root("uninstall")
     question = f"Remove the hub's keys in {STATE}? Without a backup they are lost."
     if purge and not options.is_sure and not run.agrees(question):
-        raise ConfigError("cannot continue without confirmation; nothing was changed")
+        raise ConfigError("cancelled; nothing was changed")
     run.carry_out(pending, is_sure=True)
     if not purge:
         run.tell(f"kept {STATE}; use --purge to remove it")

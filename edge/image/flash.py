@@ -9,7 +9,7 @@ import hashlib
 import os
 import stat
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import replace
 from pathlib import Path
 from typing import IO
@@ -132,19 +132,15 @@ def _read_digest(disk: int, size: int, report: Report) -> str:
     """Return the SHA-256 of the disk's contents, bypassing the page cache."""
     _try_ioctl(disk, FORGET)
     os.posix_fadvise(disk, 0, 0, os.POSIX_FADV_DONTNEED)
-    digest, offset = hashlib.sha256(), 0
-    while offset < size and (
-        chunk := os.pread(disk, min(CHUNK, size - offset), offset)
-    ):
+    digest, pos = hashlib.sha256(), 0
+    while pos < size and (chunk := os.pread(disk, min(CHUNK, size - pos), pos)):
         digest.update(chunk)
-        offset += len(chunk)
-        report("verifying", offset / size)
+        pos += len(chunk)
+        report("verifying", pos / size)
     return digest.hexdigest()
 
 
 def _try_ioctl(disk: int, request: int) -> None:
     """Send an ioctl and ignore errors, which occur if the disk is a plain file."""
-    try:
+    with suppress(OSError):
         fcntl.ioctl(disk, request)
-    except OSError:
-        return

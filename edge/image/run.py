@@ -8,6 +8,7 @@ long-lived thread, because QEMU is killed when that thread ends.
 import math
 import shutil
 import subprocess
+from contextlib import suppress
 from pathlib import Path
 
 from edge.errors import ImageError
@@ -188,15 +189,11 @@ class Guest:
         """Send a QMP command; do nothing if QEMU has exited."""
         if self._process is None or self._process.stdin is None:
             return
-        try:
+        with suppress(OSError, ValueError):
             self._process.stdin.write(command)
             self._process.stdin.flush()
-        except (OSError, ValueError):
-            return
 
     def _close(self) -> None:
         if self._process is not None and self._process.stdin is not None:
-            try:
+            with suppress(OSError):
                 self._process.stdin.close()
-            except OSError:
-                return

@@ -60,12 +60,10 @@ def refusal(target: Target, image_bytes: int) -> str:
     """Return why an image must not be written to ``target``, or "" if it may."""
     if target.kind not in WHOLE:
         return f"it is a {target.kind}, not a whole disk"
-    return _in_use_reason(target) or _unbootable_reason(
-        target, image_bytes + STATE_LEAST
-    )
+    return _busy_reason(target) or _unfit_reason(target, image_bytes + STATE_LEAST)
 
 
-def _in_use_reason(target: Target) -> str:
+def _busy_reason(target: Target) -> str:
     if system := sorted(SYSTEM & set(target.mounted)):
         return f"this machine runs from it ({', '.join(system)})"
     if target.mounted:
@@ -74,7 +72,7 @@ def _in_use_reason(target: Target) -> str:
     return ""
 
 
-def _unbootable_reason(target: Target, needed: int) -> str:
+def _unfit_reason(target: Target, needed: int) -> str:
     if target.is_read_only:
         return "it is read-only; check the card's write-protect switch"
     if target.sector != SECTOR:

@@ -26,14 +26,8 @@ def carry_out(steps: Iterable[Step], *, is_sure: bool) -> None:
     """
     todo = tuple(steps)
     if not is_sure:
-        _confirm_packages(
-            [
-                name
-                for each in todo
-                if isinstance(each, GetPackages)
-                for name in each.names
-            ]
-        )
+        installs = (step for step in todo if isinstance(step, GetPackages))
+        _confirm_packages([name for step in installs for name in step.names])
     for each in todo:
         tell(str(each))
         machine.perform(each)

@@ -148,9 +148,7 @@ def _run_steps(demo: Stage) -> None:
     demo.manifest("web.toml", WEB)
     demo.manifest("sensor.toml", SENSOR)
     demo.manifest("shop.toml", SHOP)
-    _narrate(
-        "1. Start a lab: a registry, a broker, a hub and three self-enrolling devices."
-    )
+    _narrate("1. Start a lab: registry, broker, hub and three self-enrolling devices.")
     demo.lab("up", "--subnet", demo.subnet, "--nodes", "3")
     demo.edgectl("get", "nodes")
     _deploy(demo)
@@ -177,9 +175,7 @@ def _pause_for_user(demo: Stage) -> None:
 
 
 def _deploy(demo: Stage) -> None:
-    _narrate(
-        "2. Deploy: you sign it, the hub schedules it, and each device verifies it."
-    )
+    _narrate("2. Deploy: you sign it, the hub schedules it, each device verifies it.")
     demo.edgectl("plan", "web.toml")
     demo.edgectl("deploy", "web.toml", "--yes")
     demo.edgectl("ps")
@@ -188,9 +184,7 @@ def _deploy(demo: Stage) -> None:
 
 
 def _secret(demo: Stage) -> None:
-    _narrate(
-        "3. Set a secret: it is encrypted here, for only the devices that need it."
-    )
+    _narrate("3. Set a secret: encrypted here, for only the devices that need it.")
     demo.edgectl("node", "label", "n1", "role=sensor")
     args = ("secret", "set", "sensor/token", "--from-file", "-", "--yes")
     demo.edgectl(*args, stdin=SECRET)
@@ -206,9 +200,7 @@ def _secret(demo: Stage) -> None:
 
 
 def _crash(demo: Stage) -> None:
-    _narrate(
-        "4. Crash a container: the web server on n2 is killed, and n2 restarts it."
-    )
+    _narrate("4. Crash a container: n2 restarts its web server after a kill -9.")
     find = f"podman inspect -f '{{{{.State.Pid}}}}' {_container('web')}"
     kill = f"kill -9 $({find})"
     demo.lab("exec", "n2", "--", "sh", "-c", kill)
@@ -219,22 +211,18 @@ def _crash(demo: Stage) -> None:
 
 def _deploy_shop(demo: Stage) -> str:
     """Deploy the till, wait until it can fail over, and return its device."""
-    _narrate(
-        "5. Deploy a shop's till: one replica that can fail over to another device."
-    )
+    _narrate("5. Deploy a shop's till: one replica that may fail over.")
     demo.edgectl("plan", "shop.toml")
     demo.edgectl("deploy", "shop.toml", "--yes")
     (row,) = json.loads(demo.ask("ps", "shop", "-o", "json"))
     for node in demo.addresses:
-        _wait(partial(_can_fail_over, demo, node), f"{node} to get the failover plan")
+        _wait(partial(_can_fail_over, demo, node), f"the plan to reach {node}")
     return str(row["node"])
 
 
 def _fail_over(demo: Stage, owner: str) -> str:
     """Power off the till's device with no hub or broker; return the successor."""
-    _narrate(
-        f"6. Fail over without a hub: hub and broker go offline, {owner} loses power."
-    )
+    _narrate(f"6. Fail over: hub and broker go offline, then {owner} loses power.")
     demo.lab("cut", "hub")
     demo.lab("cut", "broker")
     demo.lab("kill", owner)
@@ -248,9 +236,7 @@ def _fail_over(demo: Stage, owner: str) -> str:
 
 
 def _offline_reboot(demo: Stage, node: str) -> None:
-    _narrate(
-        f"7. Reboot offline: {node} powers on while hub and broker are still offline."
-    )
+    _narrate(f"7. Reboot: {node} powers on while hub and broker are still offline.")
     demo.lab("boot", node)
     start = time.monotonic()
     response = _await_response(demo.addresses[node])
@@ -260,15 +246,10 @@ def _offline_reboot(demo: Stage, node: str) -> None:
 
 
 def _reconnect_hub(demo: Stage, successor: str) -> None:
-    _narrate(
-        "8. Reconnect: the hub learns of the failover and leaves the till where it is."
-    )
+    _narrate("8. Reconnect: the hub learns of the failover and moves nothing back.")
     demo.lab("heal", "hub")
     demo.lab("heal", "broker")
-    _wait(
-        lambda: _till_device(demo) == successor,
-        f"the hub to list the till on {successor}",
-    )
+    _wait(lambda: _till_device(demo) == successor, "the hub to see the failover")
     demo.edgectl("ps", "shop")
     if not _fetch(demo.addresses[successor], SHOP_PORT):
         raise DemoFailed(f"the till no longer responds on {successor}")

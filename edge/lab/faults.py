@@ -58,9 +58,7 @@ class Faults:
         machines = [[self._lab.machine(name) for name in group] for group in groups]
         named = [machine.name for group in machines for machine in group]
         if len(set(named)) < len(named) or not all(machines):
-            raise LabError(
-                "cannot partition the lab: a group is empty or repeats a machine"
-            )
+            raise LabError("cannot partition: a group is empty or repeats a machine")
         filters.partition(self._lab, machines)
 
     def freeze(self, name: str, title: str) -> None:
@@ -125,9 +123,7 @@ class Faults:
     def _pid(self, name: str, title: str) -> int:
         pid = self._controller.pid_of(name, title)
         if pid is None:
-            raise LabError(
-                f"cannot find {title or 'a program'} on {name}: it is not running"
-            )
+            raise LabError(f"cannot find {title or 'a program'} on {name}: not running")
         return pid
 
 

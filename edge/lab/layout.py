@@ -245,9 +245,7 @@ class LabLayout:
             if machine.name == name:
                 return machine
         known = ", ".join(machine.name for machine in self.machines)
-        raise LabMissing(
-            f"cannot find {name} in lab {self.name}: its machines are {known}"
-        )
+        raise LabMissing(f"cannot find {name} in lab {self.name}: it has {known}")
 
     def _machine(self, spec: Place, octet: int) -> Machine:
         address = self.subnet[octet]

@@ -11,7 +11,7 @@ import signal
 import subprocess
 import time
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from pathlib import Path
 
 import msgspec
@@ -126,10 +126,8 @@ def end(process: Process, *, within: float) -> None:
     except ProcessLookupError:
         return
     try:
-        if is_alive(process) and not _signal_and_wait(
-            descriptor, signal.SIGTERM, within
-        ):
-            _signal_and_wait(descriptor, signal.SIGKILL, KILL_WITHIN)
+        if is_alive(process) and not _stop_with(descriptor, signal.SIGTERM, within):
+            _stop_with(descriptor, signal.SIGKILL, KILL_WITHIN)
     finally:
         os.close(descriptor)
 
@@ -144,15 +142,13 @@ def kill_every(matches: Belongs, *, within: float = KILL_WITHIN) -> None:
     Raises:
         LabError: a process cannot be killed, because it hangs in the kernel.
     """
-    first_seen: dict[int, float] = {}
+    seen: dict[int, float] = {}
     deadline = time.monotonic() + within
     while pids := [pid for pid in _all_pids() if matches(pid) and identify(pid)]:
         now = time.monotonic()
-        first_seen = {pid: first_seen.get(pid, now) for pid in pids}
+        seen = {pid: seen.get(pid, now) for pid in pids}
         if now > deadline:
-            stuck = [
-                pid for pid, since in first_seen.items() if now - since > within / 2
-            ]
+            stuck = [pid for pid, since in seen.items() if now - since > within / 2]
             if stuck:
                 raise LabError(
                     f"cannot kill processes {stuck}: they hang in the kernel"
@@ -287,13 +283,11 @@ def _open(pid: int) -> int | None:
 
 
 def _send(descriptor: int, number: signal.Signals) -> None:
-    try:
+    with suppress(ProcessLookupError):
         signal.pidfd_send_signal(descriptor, number)
-    except ProcessLookupError:
-        return
 
 
-def _signal_and_wait(descriptor: int, number: signal.Signals, within: float) -> bool:
+def _stop_with(descriptor: int, number: signal.Signals, within: float) -> bool:
     _send(descriptor, number)
     return _wait(descriptor, within)
 

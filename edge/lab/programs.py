@@ -3,7 +3,6 @@
 import os
 import shutil
 import subprocess
-from collections.abc import Sequence
 
 from edge.errors import LabError
 from edge.install import machine, packages, programs
@@ -45,9 +44,9 @@ def call(*argv: str, text: str | None = None, within: float = TIMEOUT) -> str:
         )
     except subprocess.CalledProcessError as error:
         reason = error.stderr.strip() or f"exit code {error.returncode}"
-        raise LabError(f"cannot run {_format_command(argv)}: {reason}") from error
+        raise LabError(f"cannot run {' '.join(argv)}: {reason}") from error
     except (OSError, subprocess.TimeoutExpired) as error:
-        raise LabError(f"cannot run {_format_command(argv)}: {error}") from error
+        raise LabError(f"cannot run {' '.join(argv)}: {error}") from error
     return result.stdout
 
 
@@ -65,7 +64,3 @@ def check() -> None:
     if missing := machine.missing(PACKAGES):
         install = f"apt-get install --no-install-recommends {' '.join(missing)}"
         raise LabError(f"cannot build a lab: programs are missing; run {install}")
-
-
-def _format_command(argv: Sequence[str]) -> str:
-    return " ".join(argv)

@@ -49,9 +49,7 @@ class Substrate:
         state.check_claim(self.lab)
         existing = state.load(self.lab.name, self.lab.home)
         if existing is not None and existing != self.lab:
-            problem = (
-                f"cannot bring up lab {self.lab.name}: a different lab has that name"
-            )
+            problem = f"cannot bring up lab {self.lab.name}: the name is taken"
             raise LabError(f"{problem}; run `edgectl lab down` first, or use --name")
         with self._locked():
             state.claim(self.lab)
@@ -137,9 +135,7 @@ class Substrate:
         """
         machine = self._powered(name)
         if self.pid_of(name, title) is not None:
-            raise LabError(
-                f"cannot start {title} on {name}: it is running; stop it first"
-            )
+            raise LabError(f"cannot start {title} on {name}: it is already running")
         process = processes.start(
             argv,
             environ=environ,

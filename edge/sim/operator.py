@@ -48,9 +48,7 @@ class Operator:
 
     def _seal(self, name: str, workloads: tuple[Workload, ...]) -> None:
         """Seal the workloads' secrets for every device."""
-        names = sorted(
-            {secret for workload in workloads for secret in workload.secrets}
-        )
+        names = sorted({secret for w in workloads for secret in w.secrets})
         for secret in names:
             for node in sorted(self.nodes):
                 self._post(fleet.secret(f"{name}/{secret}", node))

@@ -43,18 +43,14 @@ STATES = {
 
 def facts(run: Path, boot_run: Path) -> dict[str, Any]:
     """Return the data to display. Anything unreadable is left out."""
-    enrolment, status = (
-        _read_json(run / "enrolment.json"),
-        _read_json(run / "status.json"),
-    )
+    join = _read_json(run / "enrolment.json")
+    status = _read_json(run / "status.json")
     return {
         "name": socket.gethostname(),
         "addresses": addresses(Path("/")),
         "card": _read_json(boot_run / "card.json").get("problem", ""),
         "disk": _read_json(boot_run / "state.json").get("problem", ""),
-        "note": {
-            key: enrolment.get(key, "") for key in ("state", "text", "device", "hub")
-        },
+        "note": {key: join.get(key, "") for key in ("state", "text", "device", "hub")},
         "status": {
             key: status[key]
             for key in ("name", "device", "fleet", "site", "ready", "hub", "trouble")
@@ -87,10 +83,10 @@ def fingerprint(info: Mapping[str, Any]) -> str:
 
 
 def _format_state(
-    enrolment: Mapping[str, str], status: Mapping[str, Any], running: int
+    join: Mapping[str, str], status: Mapping[str, Any], running: int
 ) -> str:
     if not status:
-        return STATES.get(enrolment["state"] or "starts", enrolment["state"])
+        return STATES.get(join["state"] or "starts", join["state"])
     ready = "not ready" if status.get("trouble") else "ready"
     if not status.get("ready"):
         ready = "enrolled, awaiting operator approval"

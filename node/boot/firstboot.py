@@ -73,12 +73,8 @@ def own_name(root: Path) -> str:
     saved = hardware.text(root / NAMES)
     if NAME.fullmatch(saved):
         return saved
-    hardware_id = f"{hardware.serial(root)} {hardware.mac(root)}".strip()
-    digest = (
-        hashlib.sha256(hardware_id.encode()).digest()
-        if hardware_id
-        else secrets.token_bytes(8)
-    )
+    ids = f"{hardware.serial(root)} {hardware.mac(root)}".strip()
+    digest = hashlib.sha256(ids.encode()).digest() if ids else secrets.token_bytes(8)
     name = f"tutti-{digest[:NAME_BYTES].hex()}"
     try:
         _write(root / NAMES, name)

@@ -50,30 +50,24 @@ class Setup(Struct, frozen=True, kw_only=True):
     is_json: bool = False
 
 
-def install(options: Setup) -> int:
+def install(opts: Setup) -> int:
     """Set up the machine, test Podman, start the daemon and wait for enrolment."""
-    if not options.is_dry:
+    if not opts.is_dry:
         machine.need_root("install a device")
     machine.need_extra("node")
-    needs = _requirements(_read_join_file(options), _settings_file(options))
+    needs = _requirements(_read_join_file(opts), _settings_file(opts))
     pending = steps.plan(needs, machine.look(needs))
     starts = tuple(each for each in pending if isinstance(each, Start))
     before = [each for each in pending if each not in starts]
-    if (
-        options.join is not None
-        and options.join.is_file()
-        and str(options.join) != JOIN
-    ):
-        before.append(
-            Remove(str(options.join.absolute()))
-        )  # a secret, and already copied
+    if opts.join is not None and opts.join.is_file() and str(opts.join) != JOIN:
+        before.append(Remove(str(opts.join.absolute())))  # a secret, and already copied
     # Reload on every run: an earlier run may have stopped right after writing the
     # rules.
     reload = (RELOAD,) if apparmor.loaded_podman_profiles() else ()
-    if options.is_dry:
-        run.show((*before, *reload, TRIAL, *starts), as_json=options.is_json)
+    if opts.is_dry:
+        run.show((*before, *reload, TRIAL, *starts), as_json=opts.is_json)
         return 0
-    run.carry_out(before, is_sure=options.is_sure)
+    run.carry_out(before, is_sure=opts.is_sure)
     if reload:
         run.tell(RELOAD)
         selftest.reload_profiles()
@@ -83,7 +77,7 @@ def install(options: Setup) -> int:
         run.tell(f"{firewalls.told(blocker)}; to allow them: {firewalls.cure(blocker)}")
     run.carry_out(starts, is_sure=True)
     if machine.IS_RUN.exists():
-        run.tell(_wait_for_enrolment(options))
+        run.tell(_wait_for_enrolment(opts))
     return 0
 
 
@@ -143,29 +137,26 @@ def _requirements(join: str, extra_files: tuple[File, ...] = ()) -> Needs:
     )
 
 
-def _wait_for_enrolment(options: Setup) -> str:
+def _wait_for_enrolment(opts: Setup) -> str:
     """Wait until the device is enrolled and has a status; return a message.
 
     Raises `Unreachable` with the daemon's last log line on timeout.
     """
     deadline = time.monotonic() + JOINS_WITHIN
-    while not (is_member := devices.is_member(options.settings.state)) or _lacks_status(
-        options
-    ):
+    state = opts.settings.state
+    while not (is_member := devices.is_member(state)) or _no_status(opts):
         if time.monotonic() > deadline:
             if is_member:
                 break
-            last_log = machine.do(
-                "journalctl", "-u", UNIT, "-n", "1", "-o", "cat"
-            ).strip()
-            problem = f"cannot join yet: {last_log or 'edge-node has logged nothing'}"
+            log = machine.do("journalctl", "-u", UNIT, "-n", "1", "-o", "cat").strip()
+            problem = f"cannot join yet: {log or 'edge-node has logged nothing'}"
             advice = f"it keeps trying, see `journalctl -u {UNIT}`"
             raise Unreachable(f"{problem}; {advice}")
         time.sleep(LOOK_EVERY)
     return "this device has joined its fleet; see `edge-node status` for details"
 
 
-def _lacks_status(options: Setup) -> bool:
+def _no_status(options: Setup) -> bool:
     return options.status is not None and not options.status.exists()
 
 
@@ -182,9 +173,7 @@ def uninstall(options: Setup, *, purge: bool) -> int:
     if purge and not options.is_sure:
         question = f"Remove this device's identity in {state}, and its containers?"
         if not run.agrees(question):
-            raise ConfigError(
-                "cannot continue without confirmation; nothing was changed"
-            )
+            raise ConfigError("cancelled; nothing was changed")
     run.carry_out(pending, is_sure=True)
     if purge:
         run.tell(purge_steps[0])

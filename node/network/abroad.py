@@ -128,7 +128,7 @@ def links(
 
 
 def remotes(
-    numbers: Mapping[str, int], view: View, slot_owner: Callable[[str], str]
+    numbers: Mapping[str, int], view: View, owner: Callable[[str], str]
 ) -> tuple[Remote, ...]:
     """Return the replicas that other devices have announced.
 
@@ -143,7 +143,7 @@ def remotes(
         for slot in [key.removeprefix(MARK)]
         if (
             replica := _decode_replica(
-                numbers[device], slot, body, slot_owner(slot) == device
+                numbers[device], slot, body, owner(slot) == device
             )
         )
     )
@@ -154,9 +154,7 @@ def _is_online(view: View, device: str) -> bool:
     return peer is not None and peer.state in SERVING
 
 
-def _decode_replica(
-    number: int, slot: str, body: bytes, is_owner: bool
-) -> Remote | None:
+def _decode_replica(number: int, slot: str, body: bytes, owns: bool) -> Remote | None:
     parts = SLOT.fullmatch(slot)
     port = int.from_bytes(body[1:3]) if body.startswith(DEVICE) else 0
     body = of_containers(body)
@@ -167,14 +165,14 @@ def _decode_replica(
     if not all(cable.FIRST <= each <= cable.LAST for each in octets):
         return None
     addresses = [f"{subnet(number)}{octet}" if octet else "" for octet in body or b"\0"]
-    first, *others = addresses if is_owner else ("", *filter(None, addresses))
+    first, *others = addresses if owns else ("", *filter(None, addresses))
     device = f"{subnet(number)}1"
     return Remote(
         deployment=parts["deployment"],
         workload=parts["workload"],
         address=first,
         others=(*others, device) if port else tuple(others),
-        function=f"{device} . {port}" if port and is_owner else "",
+        function=f"{device} . {port}" if port and owns else "",
     )
 
 

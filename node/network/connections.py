@@ -19,6 +19,4 @@ def trouble(folder: Path = FOLDER) -> str:
     if not limit or count < limit * FULL:
         return ""
     problem = f"the kernel's conntrack table is full ({count} of {limit})"
-    return (
-        f"{problem}: new connections are dropped; raise net.netfilter.nf_conntrack_max"
-    )
+    return f"{problem}: connections are dropped; raise net.netfilter.nf_conntrack_max"

@@ -34,18 +34,16 @@ def of(ledger: Ledger) -> Ways:
     """Return tunnels and routes to other sites, from the site plan."""
     if ledger.plan is None or not ledger.plan.doors:
         return Ways()
-    services = {each.name: each for each in policy.services(ledger.deployments)}
+    known = {each.name: each for each in policy.services(ledger.deployments)}
     routed: set[str] = set()
     tunnels, via = [], dict[str, tuple[str, ...]]()
     remote, inbound = [], []
     for gateway in ledger.plan.doors:
         # One route per service: WireGuard assigns an address to only one peer.
-        reachable = [
-            services[e] for e in gateway.services if e in services and e not in routed
-        ]
-        routed.update(each.name for each in reachable)
-        remote += reachable
-        addresses = tuple(each.address for each in reachable)
+        new = [known[e] for e in gateway.services if e in known and e not in routed]
+        routed.update(each.name for each in new)
+        remote += new
+        addresses = tuple(each.address for each in new)
         member = ledger.members.get(gateway.device)
         if gateway.by != ledger.me:
             via[gateway.by] = (*via.get(gateway.by, ()), *addresses)
@@ -60,9 +58,9 @@ def of(ledger: Ledger) -> Ways:
                     services=addresses,
                 )
             )
-            source = f"{abroad.subnet(gateway.number)}1"
+            peer = f"{abroad.subnet(gateway.number)}1"
             inbound += [
-                (source, services[name]) for name in gateway.welcome if name in services
+                (peer, known[name]) for name in gateway.welcome if name in known
             ]
     return Ways(
         ends=tuple(tunnels),

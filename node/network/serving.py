@@ -11,7 +11,7 @@ def serving(
     containers: Iterable[Container],
     statuses: Iterable[ReplicaStatus],
     newer: Mapping[Slot, Replica],
-    old_replicas: Mapping[Slot, Replica],
+    old: Mapping[Slot, Replica],
 ) -> frozenset[str]:
     """Return the names of the containers that get new connections, one per slot.
 
@@ -27,13 +27,11 @@ def serving(
     backends = set()
     for slot, all_copies in running.items():
         copies = sorted(all_copies, key=lambda each: (each.version, each.name))
-        if slot in old_replicas:
-            copies = [
-                e for e in copies if e.version <= old_replicas[slot].version
-            ] or copies
+        if slot in old:
+            copies = [e for e in copies if e.version <= old[slot].version] or copies
         is_probed = slot in newer and newer[slot].workload.health is not None
         if len(copies) > 1:
             backends.add(copies[-1 if slot in healthy else -2].name)
-        elif slot in healthy or slot in old_replicas or not is_probed:
+        elif slot in healthy or slot in old or not is_probed:
             backends.add(copies[0].name)
     return frozenset(backends)

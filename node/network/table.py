@@ -125,10 +125,8 @@ def _load_balancing(
 ) -> Iterator[tuple[str, str, str]]:
     """Yield the backends of services and of site-wide ingress ports."""
     for service in (*_services(state.reached), *(each for _, each in state.welcome)):
-        workload, addresses = (
-            (service.deployment, service.workload),
-            _backends(service, state),
-        )
+        workload = (service.deployment, service.workload)
+        addresses = _backends(service, state)
         for served in service.serves:
             key = f"{service.address} . {served.protocol} . {served.port}"
             backends = [f"{each} . {served.port}" for each in addresses]

@@ -100,9 +100,8 @@ def _package(entry: Entry) -> dict[str, Any]:
             }
         ],
     }
-    return fields | (
-        {"sourceInfo": f"built from {entry.origin}"} if entry.origin else {}
-    )
+    source = {"sourceInfo": f"built from {entry.origin}"} if entry.origin else {}
+    return fields | source
 
 
 def _contains(entry: Entry) -> dict[str, str]:

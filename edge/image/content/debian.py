@@ -23,13 +23,8 @@ OUT = "tutti-out"
 LEVEL = "level=9"
 """Level 15 makes the root 7 % smaller but takes six times as long."""
 SQUASH = (
-    "tar2sqfs",
-    "--quiet",
-    "--force",
-    "--no-skip",
-    "--compressor=zstd",
-    f"--comp-extra={LEVEL}",
-    f"--block-size={BLOCK}",
+    *("tar2sqfs", "--quiet", "--force", "--no-skip", "--compressor=zstd"),
+    *(f"--comp-extra={LEVEL}", f"--block-size={BLOCK}"),
 )
 SETTING_UP, INSTALLED = 0.15, 0.75
 """Overall progress before and after the packages are installed."""
@@ -98,11 +93,8 @@ def _quoted(path: Path) -> str:
 
 def _collect_parts(spec: Recipe, folder: Path, report: Report) -> Parts:
     report("compressing the root file system", INSTALLED)
-    root, out, epoch = (
-        folder / "root.squashfs",
-        folder / OUT,
-        payload.epoch_of(spec.common),
-    )
+    root, out = folder / "root.squashfs", folder / OUT
+    epoch = payload.epoch_of(spec.common)
     tar = folder / "root.tar"
     tools.call(*SQUASH, root, data=tar, extra={"SOURCE_DATE_EPOCH": str(epoch)})
     tar.unlink()

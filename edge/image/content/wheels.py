@@ -117,14 +117,7 @@ def add_ours(source: Path, target: Path) -> None:
 
 def build(source: Path, folder: Path) -> Path:
     """Build the repository's wheel into ``folder`` and return its path."""
-    _uv(
-        "build",
-        "--wheel",
-        "--no-build-isolation",
-        "--out-dir",
-        str(folder),
-        str(source),
-    )
+    _uv("build", "--wheel", "--no-build-isolation", f"--out-dir={folder}", str(source))
     return next(iter(folder.glob("*.whl")))
 
 
@@ -134,9 +127,7 @@ def _uv(*argv: str) -> None:
     local_uv = Path(sys.executable).parent / "uv"
     uv = local_uv if local_uv.exists() else shutil.which("uv")
     if uv is None:
-        problem = (
-            "cannot find the program uv, which downloads the devices' dependencies"
-        )
+        problem = "cannot find the program uv, which downloads the dependencies"
         raise ImageError(f"{problem}: run `pip install uv` in edgectl's environment")
     tools.call(uv, "--quiet", *argv, *python, extra=dict(os.environ))
 

@@ -57,16 +57,9 @@ def at(image: Path, partition: Partition, epoch: int) -> Volume:
 def make(volume: Volume, bits: int, volume_id: str) -> None:
     """Create an empty file system; ``bits`` is 16 or 32."""
     tools.call(
-        "mkfs.vfat",
-        f"--offset={volume.start // SECTOR}",
-        "-F",
-        str(bits),
-        "-s",
-        str(CLUSTER),
-        "-i",
-        volume_id,
-        volume.image,
-        str(volume.size // BLOCK),
+        *("mkfs.vfat", f"--offset={volume.start // SECTOR}"),
+        *("-F", str(bits), "-s", str(CLUSTER), "-i", volume_id),
+        *(volume.image, str(volume.size // BLOCK)),
         extra=volume.variables,
     )
     # mkfs.vfat would give the label entry the current time.

@@ -91,12 +91,10 @@ def push(
     for architecture, layer in sorted(layers.items()):
         platform = {"architecture": architecture, "os": "linux"}
         start = {"Entrypoint": [entrypoint]} if entrypoint else {}
-        manifest = push_blobs(
-            registry, repository, [layer], {**platform, "config": start}
-        )
-        registry.put_manifest(repository, sha256_digest(manifest.body), manifest)
+        image = push_blobs(registry, repository, [layer], {**platform, "config": start})
+        registry.put_manifest(repository, sha256_digest(image.body), image)
         entries.append(
-            _descriptor(manifest.media_type, manifest.body) | {"platform": platform}
+            _descriptor(image.media_type, image.body) | {"platform": platform}
         )
     index = _manifest(INDEX_TYPES[0], manifests=entries)
     registry.put_manifest(repository, name.tag, index)

@@ -26,15 +26,9 @@ def put(lab: LabLayout, machine: Machine, least: float, most: float) -> None:
         _stop_proxy(lab, machine)
     else:
         _splice(lab, machine)
+    args = (*_interfaces(machine), str(least), str(most))
     process = processes.start(
-        (
-            sys.executable,
-            "-Pm",
-            relay.__name__,
-            *_interfaces(machine),
-            str(least),
-            str(most),
-        ),
+        (sys.executable, "-Pm", relay.__name__, *args),
         environ={"PYTHONPATH": str(Path(__file__).parents[3]), "LANG": "C.UTF-8"},
         log=lab.logs / f"{machine.name}.relay.log",
         namespace=NAMESPACES / lab.lan,

@@ -55,19 +55,18 @@ def set_one_way(lab: LabLayout, machine: Machine, direction: Direction) -> None:
 
 
 def end_one_way(lab: LabLayout, machine: Machine) -> None:
-    """Let both directions pass again."""
     _nft(lab, _delete_table(f"oneway_{machine.port}"))
 
 
 def one_ways(lab: LabLayout) -> dict[str, Direction]:
     """Return the blocked direction of each machine that has one."""
-    directions: dict[str, Direction] = {}
+    blocked: dict[str, Direction] = {}
     for table, rule in _ruleset_lines(lab):
         if table.startswith("oneway_") and rule.endswith("drop"):
-            directions[table.removeprefix("oneway_")] = (
+            blocked[table.removeprefix("oneway_")] = (
                 "out" if "iifname" in rule else "in"
             )
-    return directions
+    return blocked
 
 
 def partition(lab: LabLayout, groups: Sequence[Iterable[Machine]]) -> None:
@@ -153,6 +152,5 @@ def _nft_output(lab: LabLayout, *args: str) -> str:
 def _nft(lab: LabLayout, rules: Sequence[str]) -> None:
     namespace = f"--net={NAMESPACES / lab.lan}"
     if rules:
-        programs.call(
-            "nsenter", namespace, "nft", "-f", "-", text="\n".join(rules) + "\n"
-        )
+        script = "\n".join(rules) + "\n"
+        programs.call("nsenter", namespace, "nft", "-f", "-", text=script)

@@ -41,11 +41,9 @@ def hold(lab: LabLayout, lines: list[bytes], path: Path = FILE) -> None:
             return
         with path.open("r+b") as file:
             fcntl.flock(file, fcntl.LOCK_EX)
-            other_lines = [
-                e.removesuffix(b"\n") + b"\n" for e in file if not e.endswith(mark)
-            ]
+            rest = [e.removesuffix(b"\n") + b"\n" for e in file if not e.endswith(mark)]
             file.seek(0)
-            file.writelines([*other_lines, *(each + mark for each in lines)])
+            file.writelines([*rest, *(each + mark for each in lines)])
             file.truncate()
             os.fsync(file.fileno())
     except OSError as error:

@@ -116,12 +116,8 @@ def _parse_name(name: str) -> tuple[str, str]:
 
 def _config(settings: Settings) -> dict[str, object]:
     machine = platform.machine()
-    port: dict[str, object] = {}
-    if settings.port:
-        port = {"ExposedPorts": {f"{settings.port}/tcp": {}}}
-    volumes: dict[str, object] = {}
-    if settings.volumes:
-        volumes = {"Volumes": {path: {} for path in settings.volumes}}
+    ports: dict[str, object] = {f"{settings.port}/tcp": {}} if settings.port else {}
+    volumes: dict[str, object] = {path: {} for path in settings.volumes}
     return {
         "architecture": ARCHITECTURES.get(machine, machine),
         "os": "linux",
@@ -130,7 +126,7 @@ def _config(settings: Settings) -> dict[str, object]:
             "Env": [f"{key}={value}" for key, value in settings.environment.items()],
             "StopSignal": settings.stop_signal,
             "User": settings.user,
-            **port,
-            **volumes,
+            **({"ExposedPorts": ports} if ports else {}),
+            **({"Volumes": volumes} if volumes else {}),
         },
     }

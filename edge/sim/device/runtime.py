@@ -206,9 +206,7 @@ class Containers:
     def _kill_expired(self) -> None:
         for container, run in sorted(self.running.items()):
             if run.is_strict and self.kernel.now >= self.leases.get(run.slot, NEVER):
-                end = self._exit_action(
-                    container, "killed by the guard: its lease expired"
-                )
+                end = self._exit_action(container, "killed: its lease expired")
                 self._later(self.rng.uniform(*KILL), end)
 
     def _later(

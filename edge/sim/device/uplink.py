@@ -73,9 +73,8 @@ class Uplink:
 
     def _status(self, state: str) -> tuple[str, bytes]:
         name = NodeName(self.place.machine.name)
-        return topics.status(FleetName(fleet.FLEET), name), msgspec.json.encode(
-            {"state": state}
-        )
+        topic = topics.status(FleetName(fleet.FLEET), name)
+        return topic, msgspec.json.encode({"state": state})
 
     def pass_on(self, device: str, datagram: bytes) -> None:
         """Send a mesh datagram to another device through the broker."""

@@ -37,19 +37,17 @@ def read(
 
 
 def _device_faults(
-    options: Mapping[str, Iterable[str]], nodes: Sequence[str]
+    args: Mapping[str, Iterable[str]], nodes: Sequence[str]
 ) -> Iterable[Fault]:
     for kind in ON_NODE:
-        for text in options.get(kind, ()):
+        for text in args.get(kind, ()):
             yield faults.on_node(kind, text, nodes)
 
 
-def _cuts(
-    options: Mapping[str, Iterable[str]], nodes: Sequence[str]
-) -> Iterable[Fault]:
-    for text in options.get("cut", ()):
+def _cuts(args: Mapping[str, Iterable[str]], nodes: Sequence[str]) -> Iterable[Fault]:
+    for text in args.get("cut", ()):
         yield faults.cut(text, nodes)
-    for text in options.get("partition", ()):
+    for text in args.get("partition", ()):
         yield faults.partition(text, nodes)
 
 

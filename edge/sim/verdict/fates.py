@@ -136,9 +136,7 @@ def _down_reason(simulation: World, slot: str) -> str:
     assigned = simulation.hub.state.placement.places.get(Slot(slot))
     node = simulation.nodes.get(assigned) if assigned else None
     if node is not None and not node.is_on:
-        return (
-            f"{node.name} is off and no device may take {replica_of(Slot(slot))} over"
-        )
+        return f"{node.name} is off and none may take {replica_of(Slot(slot))} over"
     return "it has not started yet"
 
 

@@ -192,7 +192,6 @@ def _spans(run: Interval, now: float) -> Iterator[Span]:
     for slept_at, woke_at in [*run.sleeps, (end, end)]:
         yield from _awake(begin, min(slept_at, end), woke)
         begin, woke = woke_at, woke_at
-    return
 
 
 def _awake(begin: float, end: float, woke: float | None) -> Iterator[Span]:
