@@ -10,7 +10,6 @@ likely alone than the others are dead: it takes nothing. With exactly half it wa
 extra hold, and lets the other half be first if that one is better off.
 """
 
-import hashlib
 from collections.abc import Iterable, Mapping
 from typing import Literal
 
@@ -19,6 +18,7 @@ from msgspec import Struct
 from edge import placement
 from edge.names import NodeName, Slot, deployment_of, workload_of
 from edge.placement import Load, NodeView, together
+from edge.placement.takeover_order import sort_candidates
 from netmesh.view import View
 from node.desired.site import Movable
 
@@ -82,7 +82,7 @@ def rank(
     ``candidates`` are device ids that are alive; ``carried`` is what each runs already.
     """
     ask = movable.ask
-    able: list[tuple[int, bytes, str]] = []
+    able: list[str] = []
     reasons: dict[NodeName, str] = {}
     hosts = {
         device
@@ -100,22 +100,5 @@ def rank(
         if problem:
             reasons[node.name] = problem
         else:
-            same = _beside(movable.slot, device, owners)
-            able.append((same, lot(movable.slot, device), device))
-    return Ranking(order=tuple(each[-1] for each in sorted(able)), reasons=reasons)
-
-
-def lot(slot: str, device: str) -> bytes:
-    """Return the rendezvous weight of a device for a slot; the smallest is first."""
-    return hashlib.sha256(f"{slot}\n{device}".encode()).digest()
-
-
-def _beside(slot: Slot, device: str, owners: Mapping[Slot, str]) -> int:
-    workload = slot.rpartition(".")[0]
-    if not workload:
-        return 0  # a site has one of it
-    return sum(
-        holder == device and other.rpartition(".")[0] == workload
-        for other, holder in owners.items()
-        if other != slot
-    )
+            able.append(device)
+    return Ranking(order=sort_candidates(movable.slot, able, owners), reasons=reasons)

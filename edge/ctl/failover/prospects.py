@@ -6,8 +6,6 @@ how many must be reached, what a majority is. edgectl imports nothing of the nod
 it; tests hold the two together.
 """
 
-import hashlib
-from collections import Counter
 from collections.abc import Iterator, Mapping
 
 import msgspec
@@ -19,6 +17,7 @@ from edge.legible import few
 from edge.model import Workload
 from edge.names import NodeName, Slot, deployment_of, replica_of, workload_of
 from edge.placement import Ask, Held, Load, NodeView, slot_kinds, together, volumes
+from edge.placement.takeover_order import sort_candidates
 
 
 class Way(msgspec.Struct, frozen=True, kw_only=True):
@@ -89,8 +88,7 @@ def _way(
     )
     ask = msgspec.structs.replace(one, beside=tuple(others))
     reasons: dict[NodeName, str] = {}
-    able: list[tuple[int, bytes, NodeName]] = []
-    beside = _beside(slot, holders)
+    able: list[str] = []
     for node in site.nodes:
         if node.name == held.node:
             continue
@@ -98,25 +96,9 @@ def _way(
         if why:
             reasons[node.name] = why
         else:
-            drawn = _lot(slot, site.ids.get(node.name, ""))
-            able.append((beside[node.name], drawn, node.name))
-    return Way(
-        slot=slot, taker=min(able)[-1] if able else NodeName(""), reasons=reasons
-    )
-
-
-def _beside(slot: Slot, holders: Mapping[Slot, NodeName]) -> Counter[NodeName]:
-    """Return how many other replicas of the same workload each device has already."""
-    stem = slot.rpartition(".")[0]
-    return Counter(
-        holder
-        for other, holder in holders.items()
-        if stem and other != slot and other.rpartition(".")[0] == stem
-    )
-
-
-def _lot(slot: Slot, device: str) -> bytes:
-    return hashlib.sha256(f"{slot}\n{device}".encode()).digest()
+            able.append(node.name)
+    order = sort_candidates(slot, able, holders, site.ids)
+    return Way(slot=slot, taker=NodeName(order[0] if order else ""), reasons=reasons)
 
 
 PAIR = 2

@@ -1,0 +1,47 @@
+"""The order in which devices take over a replica slot when its device goes down.
+
+Devices decide by this order, and edgectl predicts failover with it. It must never
+change: devices of different releases have to agree on it without an election.
+
+Devices with fewer replicas of the same workload come first. Ties are broken by
+rendezvous hashing of (slot, device id). (Thaler, Ravishankar: "Using name-based
+mappings to increase hit rates", 1998.)
+"""
+
+import hashlib
+from collections import Counter
+from collections.abc import Iterable, Mapping
+
+from edge.names import NodeName, Slot
+
+
+def sort_candidates(
+    slot: Slot,
+    candidates: Iterable[str],
+    owners: Mapping[Slot, str],
+    device_ids: Mapping[NodeName, str] | None = None,
+) -> tuple[str, ...]:
+    """Return the eligible devices in the order in which they take over ``slot``.
+
+    ``candidates`` and the values of ``owners`` are device ids, or else device names
+    that ``device_ids`` maps to ids.
+    """
+    workload = slot.rpartition(".")[0]  # empty for a slot that exists once per site
+    replicas = Counter(
+        owner
+        for other, owner in owners.items()
+        if workload and other != slot and other.rpartition(".")[0] == workload
+    )
+
+    def sort_key(device: str) -> tuple[int, bytes, str]:
+        device_id = (
+            device if device_ids is None else device_ids.get(NodeName(device), "")
+        )
+        return replicas[device], rendezvous_weight(slot, device_id), device
+
+    return tuple(sorted(candidates, key=sort_key))
+
+
+def rendezvous_weight(slot: str, device_id: str) -> bytes:
+    """Return the rendezvous hash of a device for a slot; the smallest comes first."""
+    return hashlib.sha256(f"{slot}\n{device_id}".encode()).digest()
