@@ -23,7 +23,7 @@ KERNEL_FOLDERS = ("/proc", "/sys", "/dev")
 def volumes(table: Table) -> tuple[Volume, ...]:
     """Return the volumes of a workload, each with a target of its own."""
     if "disk" in table:
-        from edge.manifest.machines import guests  # noqa: PLC0415 - few have any
+        from edge.manifest import guests  # noqa: PLC0415 - few have any
 
         return guests.disks(table)
     found = table.items("volumes", parts.volume)

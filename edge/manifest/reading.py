@@ -107,7 +107,7 @@ def bound(written: Manifest, node: str, text: str) -> Manifest:
 def _refuse_shared_disks(drafts: list[Draft], top: Place, *, is_together: bool) -> None:
     found = [(e.template, top.at("workload", e.name)) for e in drafts if e.disk]
     if found:
-        from edge.manifest.machines import guests  # noqa: PLC0415 - few have any
+        from edge.manifest import guests  # noqa: PLC0415 - few have any
 
         guests.refuse_shared(found, is_together=is_together)
 

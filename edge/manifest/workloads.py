@@ -156,7 +156,7 @@ def _draft(table: Table, template: Workload, image: str, disk: str) -> Draft:
 def _images(table: Table) -> tuple[str, str]:
     """Return the name of its image, and that of its disk or ""."""
     if "disk" in table:
-        from edge.manifest.machines import guests  # noqa: PLC0415 - few have any
+        from edge.manifest import guests  # noqa: PLC0415 - few have any
 
         return guests.images(table)
     if "qemu" in table:
@@ -177,7 +177,7 @@ def _as_machine(table: Table, template: Workload) -> Workload:
     """Return a workload that boots from a disk, if it names one."""
     if "disk" not in table:
         return template
-    from edge.manifest.machines import guests  # noqa: PLC0415 - few have any
+    from edge.manifest import guests  # noqa: PLC0415 - few have any
 
     guests.check(table, template)
     return msgspec.structs.replace(template, disk=UNRESOLVED)

@@ -7,7 +7,7 @@ from edge.ctl.apply import written
 from edge.ctl.deploy import difference
 from edge.documents import schemas
 from edge.errors import ManifestError
-from edge.manifest.machines import guests
+from edge.manifest import guests
 from edge.model import MIB, Workload
 from tests.support import builders as a
 from tests.support.drafts import version

@@ -22,7 +22,7 @@ from edge.ctl.failover import ballot
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.output import tables, terminal
 from edge.ctl.output.exits import Ended, Exit
-from edge.ctl.secrets import labelling
+from edge.ctl.secrets import newcomers
 from edge.documents import Document, Node, Tombstone
 from edge.errors import ConfigError
 from edge.legible import counted, few
@@ -75,7 +75,7 @@ def compare(
         {e.name: [draft.template for draft in e.workloads] for e in folder.manifests},
     )
     rows = replace(rows, labels=folder.fleet.labels, voters=folder.fleet.voters)
-    nodes = labelling.words(opened, rows, is_yes=is_yes or is_dry)
+    nodes = newcomers.label_approvals(opened, rows, is_yes=is_yes or is_dry)
     elections = tuple(electing.needed(opened, rows.voters, rows.nodes, nodes))
     found, of = [each.workloads(rows.nodes) for each in asked], folder.fleet.set
     drafts = []

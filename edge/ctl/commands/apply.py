@@ -9,7 +9,7 @@ from edge import files
 from edge.ctl.apply import applying, promoting, written
 from edge.ctl.apply.folder import read
 from edge.ctl.commands.plan import EXIT_CODE, ended, tested
-from edge.ctl.deploy import delivery, evictions, takeover
+from edge.ctl.deploy import data_warnings, delivery, evictions
 from edge.ctl.fleet.fleet import open_fleet
 from edge.ctl.hub import paths
 from edge.ctl.options import DEPLOYMENTS, DURATION, Chosen, shared
@@ -56,7 +56,7 @@ def apply(  # noqa: PLR0913 - its options
             delivery.refuse_hopeless(each, allow_unplaced=allow_unplaced)
             advice = "choose with `require` under x-edge"
             delivery.refuse_unchosen(each, is_yes=yes, advice=advice)
-            if warning := takeover.warning(each.before, each.deployment):
+            if warning := data_warnings.replaced_project(each.before, each.deployment):
                 terminal.tell(warning)
             for warning in each.plan.warnings:
                 terminal.tell(f"warning: {each.plan.name}: {warning}")

@@ -41,14 +41,14 @@ def plan(chosen: Chosen, file: Path, *, picked: Picked, is_test: bool) -> None:
     A folder shows it for each manifest in it, as `edgectl apply` would sign them.
     """
     with tested(is_test=is_test), open_fleet(chosen.context) as opened:
-        from edge.ctl.deploy import manifests, plan_text, takeover
+        from edge.ctl.deploy import data_warnings, manifests, plan_text
 
         drafts, settings = _drafted(opened, file, picked)
         plans = [manifests.priced(opened, each) for each in drafts]
     as_data, as_text = plan_text.plan_json, plan_text.plan
     _show(chosen, file, [as_data(e) if chosen.is_json else as_text(e) for e in plans])
     for draft in drafts:
-        if warning := takeover.warning(draft.before, draft.deployment):
+        if warning := data_warnings.replaced_project(draft.before, draft.deployment):
             terminal.tell(warning)
     _finish(chosen, plans, settings, is_test=is_test)
 

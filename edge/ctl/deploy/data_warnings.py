@@ -1,6 +1,12 @@
-"""Warnings about data that a deploy would leave behind or expose."""
+"""Warnings about data that a deploy would leave behind or expose.
 
-from collections.abc import Collection, Iterator
+Detect a deploy that replaces an unrelated deployment of the same name.
+
+A ``compose.yaml`` without ``name`` is named after its folder, so ``wiki/docker`` and
+``photos/docker`` are one deployment: the second stops the first and gets its volumes.
+"""
+
+from collections.abc import Collection, Iterable, Iterator
 
 from msgspec.structs import replace
 
@@ -160,3 +166,21 @@ def _split(deployment: Deployment, changes: Collection[Change]) -> Iterator[str]
                     f"{one.name} and {other.name} run on different devices, so each has"
                     f" its own {few(shared)}; `together = true` keeps them on one"
                 )
+
+
+def replaced_project(before: Deployment | None, after: Deployment) -> str:
+    """Return a warning if no workload of the earlier revision remains, else ""."""
+    if before is None:
+        return ""
+    removed = {workload.name for workload in before.workloads}
+    if not removed or any(workload.name in removed for workload in after.workloads):
+        return ""
+    effect = f"this removes every workload of {before.name} ({few(sorted(removed))})"
+    if reused := _named_volumes(before.workloads) & _named_volumes(after.workloads):
+        effect += f", and the new ones take over its volumes ({few(sorted(reused))})"
+    advice = "If this is a different project, set another `name` at the top of its file"
+    return f"warning: {effect}. {advice}."
+
+
+def _named_volumes(workloads: Iterable[Workload]) -> set[str]:
+    return {name for workload in workloads for name in volumes.named(workload)}

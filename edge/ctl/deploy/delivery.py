@@ -5,7 +5,7 @@ import time
 
 import click
 
-from edge.ctl.deploy import calls, plan_text, takeover
+from edge.ctl.deploy import calls, data_warnings, plan_text
 from edge.ctl.deploy.drafting import Draft
 from edge.ctl.deploy.plan import Change
 from edge.ctl.fleet.fleet import Fleet
@@ -78,7 +78,7 @@ def confirm(draft: Draft, *, is_yes: bool, is_shown: bool = False) -> None:
             terminal.tell(line)
     else:
         _remark(draft)
-    if replaced := takeover.warning(draft.before, draft.deployment):
+    if replaced := data_warnings.replaced_project(draft.before, draft.deployment):
         terminal.tell(replaced)
     if not is_asked:
         return

@@ -4,6 +4,11 @@ The same for a manifest and for an old version that is to run again: secrets are
 foreseen or sealed, places are predicted by the function the hub uses, and the limits
 of the rollout are resolved by the fleet at hand. Nothing is signed here but what is
 sealed.
+
+Refuses network access beyond an operator's scope before anything is signed.
+
+Devices enforce the same limits when they connect or open a port. They still accept the
+document, so deployments that were signed earlier keep loading.
 """
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
@@ -19,10 +24,9 @@ from edge.ctl.deploy import (
     images,
     impact,
     rollout_limits,
-    scope_checks,
 )
 from edge.ctl.deploy import plan as plans
-from edge.ctl.deploy.clashes import Clash
+from edge.ctl.deploy.clashes import Clash, SiteClash
 from edge.ctl.deploy.impact import Ground
 from edge.ctl.deploy.plan import Plan
 from edge.ctl.deploy.rollout_limits import Candidate
@@ -41,7 +45,8 @@ from edge.model import Workload
 from edge.names import NodeName
 from edge.placement import sizes
 from edge.rollout import strategies
-from edge.trust import authority
+from edge.services import egress
+from edge.trust import authority, host
 
 Stage = Callable[[Deployment, Sequence[Candidate], int], Deployment]
 """Takes a version, the devices it comes to and the version to go back to; returns it
@@ -255,7 +260,7 @@ def _with_site_clashes(
     known = opened.ledger.deployments.values()
     contested = tuple(clashes.site_clashes(known, outlook.deployment, sites))
     if is_new:
-        scope_checks.check_site_ports(outlook.deployment, opened.me.scope, contested)
+        check_site_ports(outlook.deployment, opened.me.scope, contested)
     notes = (*plan.call_notes, *(each.problem for each in contested))
     return replace(plan, call_notes=notes)
 
@@ -289,7 +294,7 @@ def _refuse_overreach(opened: Fleet, made: Deployment) -> None:
     if refused is not None:
         problem = f"cannot sign {made.stream}: {refused.problem}"
         raise TrustError(refused.reason, problem)
-    scope_checks.check_network(made, scope)
+    check_network(made, scope)
 
 
 def _limits(scope: Scope) -> str:
@@ -322,3 +327,30 @@ def _refuse_clash(
     found = clashes.clash(old, made)
     if found is not None:
         raise content.refused(found)
+
+
+def check_network(deployment: Deployment, scope: Scope) -> None:
+    """Raise `TrustError` for a probe, topic or site-wide port that devices deny."""
+    for problem in egress.problems(deployment, has_host_access=host.covers(scope)):
+        raise _refusal(deployment, problem)
+    for workload in deployment.workloads:
+        if workload.publish == "site" and scope.labels:
+            problem = (
+                f'workload.{workload.name}.publish is "site", which opens its ports on '
+                "devices without your scope's labels; remove it to publish them only "
+                "where the workload runs"
+            )
+            raise _refusal(deployment, problem)
+
+
+def check_site_ports(
+    deployment: Deployment, scope: Scope, clashes: Iterable[SiteClash]
+) -> None:
+    """Raise `TrustError` if a scoped operator would take another scope's port."""
+    for clash in clashes:
+        if scope.name and clash.other.scope != scope.name:
+            raise _refusal(deployment, clash.problem)
+
+
+def _refusal(deployment: Deployment, problem: str) -> TrustError:
+    return TrustError("out-of-scope", f"cannot sign {deployment.stream}: {problem}")

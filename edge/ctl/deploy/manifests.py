@@ -140,10 +140,10 @@ def drafted(
     rows = drafting.learn(opened, written.name, templates)
     words: tuple[Node, ...] = ()
     if picked.node:
-        from edge.ctl.secrets import labelling  # seldom
+        from edge.ctl.secrets import newcomers  # seldom
 
         rows = replace(rows, labels={picked.node: {NODE_LABEL: picked.node}})
-        words = labelling.words(opened, rows, is_yes=is_yes or is_dry)
+        words = newcomers.label_approvals(opened, rows, is_yes=is_yes or is_dry)
     made = content(written, asked.workloads(rows.nodes), asked.declared_volumes)
     found = drafted_content(opened, made, rows, is_dry=is_dry, is_yes=is_yes)
     found.handout.documents[:0] = words

@@ -4,8 +4,16 @@ OCI distribution API: a manifest, or an index of one for each architecture. Ever
 that becomes part of a signed document is checked against the digest it was asked for;
 only the tag itself is the registry's word, and that is what signing pins. What a digest
 stands for is asked for once; the tag by a question that registries do not count.
+
+Whether a layer holds the disk of a virtual machine, from as little of it as tells.
+
+A disk is the first file of its layer as a rule, so gigabytes cost one read. Where that
+cannot be told here, the device finds out and says so.
 """
 
+import io
+import re
+import tarfile
 from collections.abc import Callable, Collection, Iterable
 from typing import TypeVar
 
@@ -45,6 +53,8 @@ ENTRIES_MAX = 256  # of all indexes of an image together
 Entrance = Callable[[str, str], Access]
 """Returns how a registry is entered for a repository."""
 Found = TypeVar("Found")
+READ_MAX = 64 * 1024 * 1024  # bytes of a layer; the base of a usual image has half
+DISK = re.compile(r"(\.?/)?disk/[^./][^/]*")
 
 
 class NoEntry(ManifestError):  # noqa: N818 - reads as the state it names
@@ -270,11 +280,9 @@ class _Image:
 
     def lacks_disk(self, digest: str) -> bool:
         """Return whether no layer has a disk; each is read only as far as that."""
-        from edge.ctl.registry import disks  # few manifests have one
-
         for layer in reversed(indexes.read(self.manifest(digest), ManifestText).layers):
             with self._client.blob(self.repository, layer.digest) as blob:
-                if disks.may_be_in(blob.read):
+                if may_be_in(blob.read):
                     return False
         return True
 
@@ -322,3 +330,26 @@ def _missing(entries: Iterable[Entry], wanted: Collection[str]) -> str:
     if not names:
         return "it is for no architecture of Linux"
     return f"it is for {', '.join(sorted(names))}, not for {', '.join(sorted(wanted))}"
+
+
+class _Limited(io.BytesIO):
+    """The beginning of a layer, as a file."""
+
+    def __init__(self, read: Callable[[int], bytes], left: int) -> None:
+        self._read, self._left = read, left
+
+    def read(self, size: int | None = -1, /) -> bytes:
+        if self._left <= 0:
+            raise EOFError
+        part = self._read(size or 0)
+        self._left -= len(part)
+        return part
+
+
+def may_be_in(read: Callable[[int], bytes], at_most: int = READ_MAX) -> bool:
+    """Return False for a layer that was read to its end, and has no file in /disk."""
+    try:
+        with tarfile.open(fileobj=_Limited(read, at_most), mode="r|*") as layer:
+            return any(DISK.fullmatch(e.name) and not e.isdir() for e in layer)
+    except (tarfile.TarError, EOFError):  # too long, or packed with zstd
+        return True

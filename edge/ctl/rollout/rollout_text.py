@@ -4,8 +4,14 @@ What changes all the time (`clock`) is in the picture alone, so that a log that 
 what is new stays short. Devices are listed while there is something to say of
 them: what is proved, and what waits for its wave, is a number of its wave's line.
 A version without a strategy goes everywhere at once and proves nothing: all are listed.
+
+Says what helps against the habits of usual images, by the last lines they wrote.
+
+Most images were made for containers that start as root with fourteen capabilities.
+Here they start with none, and what they complain of then is always the same.
 """
 
+import re
 from collections.abc import Iterable, Mapping
 from types import MappingProxyType
 
@@ -15,7 +21,6 @@ from edge.api.deployments import Revision
 from edge.ctl.hub.answers import Stage, Unit
 from edge.ctl.output import tables, units
 from edge.ctl.rollout import control
-from edge.ctl.rollout.advice import advice
 from edge.ctl.rollout.outcome import failures, is_paused_by_hand
 from edge.names import Slot, replica_of
 from edge.rollout import strategies
@@ -34,6 +39,42 @@ PHASES: Mapping[str, str] = MappingProxyType(
     }
 )
 BACK = frozenset({"going-back", "failed", "aborted"})
+PAGE = "docs/images.md"
+"""Has tried lines for the images that most people run."""
+
+_REFUSED = r"(?:operation not permitted|permission denied)"
+_BECOMES_A_USER = (
+    r"chown|chgrp|chmod|find:|gosu|su-exec|setpriv|s6-\w*setuidgid|usermod|groupmod|"
+    r"initgroups|set(?:e|res)?[ug]id|setgroups|set groups|switching to"
+)
+HABITS = (
+    (
+        re.compile(rf"(?:{_BECOMES_A_USER}).*{_REFUSED}", re.IGNORECASE),
+        "its start script wants to become a user: name that one in `user`",
+    ),
+    (
+        re.compile(rf"(?:mkdir|touch|creat).*{_REFUSED}", re.IGNORECASE),
+        "its user may not write there: name that folder in `tmpfs` or `volumes`",
+    ),
+    (
+        re.compile(rf"/dev/(?!shm|std|fd|pts|null).*{_REFUSED}", re.IGNORECASE),
+        "it became a user that may not open the device: name that one in `user`",
+    ),
+    (
+        re.compile(
+            r"\b(?:only|must) (?:be )?run as (?:pid|process) 1\b", re.IGNORECASE
+        ),
+        "it brings an init of its own: write `init = false`",
+    ),
+    (
+        re.compile(r"shared memory|/dev/shm", re.IGNORECASE),
+        "its processes share more memory than they have: raise `shm_size`",
+    ),
+    (
+        re.compile(r"read-only file ?system", re.IGNORECASE),
+        "it writes where it must not: name those folders in `tmpfs` or `volumes`",
+    ),
+)
 
 
 class Tally(msgspec.Struct, frozen=True, kw_only=True):
@@ -239,3 +280,13 @@ def _who(unit: Unit) -> str:
 
 def _indented(lines: Iterable[str]) -> tuple[str, ...]:
     return tuple(f"  {line}" for line in lines)
+
+
+def advice(lines: Iterable[str]) -> tuple[str, ...]:
+    """Return what helps a program that wrote these lines last, each sentence once."""
+    said = tuple(lines)
+    return tuple(
+        f"{words} ({PAGE})"
+        for habit, words in HABITS
+        if any(habit.search(line) for line in said)
+    )

@@ -2,7 +2,7 @@
 
 import pytest
 
-from edge.ctl.deploy import clashes, scope_checks
+from edge.ctl.deploy import clashes, drafting
 from edge.documents import Scope
 from edge.errors import TrustError
 from tests.support import builders as a
@@ -25,9 +25,9 @@ def contested(other, new):
 def test_a_site_wide_port_needs_a_scope_without_labels():
     """It opens on every device of the site."""
     cafe = publishing("cafe", "x")
-    scope_checks.check_network(cafe, SITE)
+    drafting.check_network(cafe, SITE)
     with pytest.raises(TrustError, match=r"workload\.web\.publish"):
-        scope_checks.check_network(cafe, LABELLED)
+        drafting.check_network(cafe, LABELLED)
 
 
 def test_only_the_same_port_at_the_same_site_clashes():
@@ -43,7 +43,7 @@ def test_a_scoped_operator_cannot_take_the_port_of_another_scope():
     """Within a scope it is allowed, or `apply --prune` could not rename anything."""
     cafe = publishing("cafe", "x", sites=("home",))
     foreign = contested(publishing("front"), cafe)
-    scope_checks.check_site_ports(cafe, Scope(), foreign)
-    scope_checks.check_site_ports(cafe, SITE, contested(publishing("front", "x"), cafe))
+    drafting.check_site_ports(cafe, Scope(), foreign)
+    drafting.check_site_ports(cafe, SITE, contested(publishing("front", "x"), cafe))
     with pytest.raises(TrustError, match="front/web"):
-        scope_checks.check_site_ports(cafe, SITE, foreign)
+        drafting.check_site_ports(cafe, SITE, foreign)

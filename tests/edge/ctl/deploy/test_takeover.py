@@ -1,6 +1,6 @@
 """A deploy that would replace an unrelated deployment of the same name."""
 
-from edge.ctl.deploy import takeover
+from edge.ctl.deploy import data_warnings
 from edge.model import Volume
 from tests.support import builders as a
 from tests.support.drafts import version
@@ -17,13 +17,17 @@ WIKI = version(1, workload("db", "tables"), workload("wiki", "uploads"))
 
 def test_the_warning_names_removed_workloads_and_reused_volumes():
     """The second project would write into the data of the first."""
-    warning = takeover.warning(WIKI, version(2, workload("photos", "uploads")))
+    warning = data_warnings.replaced_project(
+        WIKI, version(2, workload("photos", "uploads"))
+    )
     assert all(name in warning for name in ("db", "wiki", "uploads"))
     assert "tables" not in warning
 
 
 def test_an_update_that_keeps_a_workload_has_no_warning():
     """Neither has a first deploy, or one that changes nothing."""
-    assert not takeover.warning(WIKI, version(2, workload("db"), workload("site")))
-    assert not takeover.warning(None, WIKI)
-    assert not takeover.warning(WIKI, WIKI)
+    assert not data_warnings.replaced_project(
+        WIKI, version(2, workload("db"), workload("site"))
+    )
+    assert not data_warnings.replaced_project(None, WIKI)
+    assert not data_warnings.replaced_project(WIKI, WIKI)

@@ -2,7 +2,7 @@
 
 import pytest
 
-from edge.ctl.rollout.advice import advice
+from edge.ctl.rollout.rollout_text import advice
 
 
 @pytest.mark.parametrize(

@@ -3,7 +3,7 @@
 import msgspec
 import pytest
 
-from edge.ctl.rollout import lineage
+from edge.ctl.rollout import old_versions
 from edge.documents import Trust
 from edge.errors import TrustError
 from tests.support import builders as a
@@ -22,21 +22,21 @@ def ledger(newest=SECOND, *, trusted: Trust | None = None):
 
 def test_a_parent_is_believed():
     """Its digest is in what was judged."""
-    found = lineage.ancestor(a.signed(FIRST), SECOND, ledger())
+    found = old_versions.ancestor(a.signed(FIRST), SECOND, ledger())
     assert found == FIRST
 
 
 def test_an_end_is_a_link_like_any_other():
     """A name may begin again."""
     held = ledger(AGAIN)
-    assert lineage.ancestor(a.signed(END), AGAIN, held) == END
-    assert lineage.ancestor(a.signed(SECOND), END, held) == SECOND
+    assert old_versions.ancestor(a.signed(END), AGAIN, held) == END
+    assert old_versions.ancestor(a.signed(SECOND), END, held) == SECOND
 
 
 def test_looking_back_changes_nothing():
     """The newest version stays the newest."""
     held = ledger()
-    lineage.ancestor(a.signed(FIRST), SECOND, held)
+    old_versions.ancestor(a.signed(FIRST), SECOND, held)
     assert held.heads["deployment/web"].counter == (2,)
 
 
@@ -45,14 +45,14 @@ def test_a_signer_who_left_is_believed_by_the_line():
     gone = a.signing_key("bea")
     held = ledger()
     held.operators[gone.public] = a.operator("bea")
-    assert lineage.ancestor(a.signed(FIRST, gone), SECOND, held) == FIRST
+    assert old_versions.ancestor(a.signed(FIRST, gone), SECOND, held) == FIRST
 
 
 def test_another_version_in_its_place_is_refused():
     """Signed by an operator of that time, and still not what was built upon."""
     forged = a.deployment("web", 1, workloads=(a.workload("evil"),))
     with pytest.raises(TrustError, match="what the hub shows is not its parent"):
-        lineage.ancestor(a.signed(forged), SECOND, ledger())
+        old_versions.ancestor(a.signed(forged), SECOND, ledger())
 
 
 @pytest.mark.parametrize(
@@ -69,7 +69,7 @@ def test_another_version_in_its_place_is_refused():
 def test_whatever_else_a_hub_shows_is_refused(shown, problem):
     """Never trust the hub."""
     with pytest.raises(TrustError, match=problem):
-        lineage.ancestor(shown, SECOND, ledger())
+        old_versions.ancestor(shown, SECOND, ledger())
 
 
 def test_a_version_off_the_line_needs_signers_of_today():
@@ -77,12 +77,12 @@ def test_a_version_off_the_line_needs_signers_of_today():
     third = a.deployment("web", 3, parent="sha256:" + "7" * 64)
     held = ledger(third)
     with pytest.raises(TrustError, match="not its parent"):
-        lineage.ancestor(a.signed(FIRST), third, held)
-    assert lineage.ancestor(a.signed(FIRST), third, held, a.NOW) == FIRST
+        old_versions.ancestor(a.signed(FIRST), third, held)
+    assert old_versions.ancestor(a.signed(FIRST), third, held, a.NOW) == FIRST
     gone = a.signing_key("bea")
     held.operators[gone.public] = a.operator("bea")
     with pytest.raises(TrustError, match="root removed the operator who signed"):
-        lineage.ancestor(a.signed(FIRST, gone), third, held, a.NOW)
+        old_versions.ancestor(a.signed(FIRST, gone), third, held, a.NOW)
 
 
 def test_a_scope_does_not_reach_another_s_past():
@@ -93,21 +93,21 @@ def test_a_scope_does_not_reach_another_s_past():
     workload = a.workload("web", sites=("home",))
     old = a.deployment("web", 1, workloads=(workload,), scope="lab")
     with pytest.raises(TrustError, match="belongs to another scope"):
-        lineage.ancestor(a.signed(old, a.signing_key("bea")), SECOND, held, a.NOW)
+        old_versions.ancestor(a.signed(old, a.signing_key("bea")), SECOND, held, a.NOW)
 
 
 def test_the_whole_line_is_walked():
     """From the newest to the one that is asked for."""
     held = ledger(AGAIN)
     shown = (a.signed(each) for each in (END, SECOND, FIRST))
-    assert lineage.find(AGAIN, shown, held, a.NOW) == FIRST
-    assert lineage.find(AGAIN, (), held, a.NOW) == AGAIN
+    assert old_versions.find(AGAIN, shown, held, a.NOW) == FIRST
+    assert old_versions.find(AGAIN, (), held, a.NOW) == AGAIN
 
 
 def test_a_gap_in_the_line_leaves_it_to_signers_of_today():
     """What lies between does not matter then."""
     held = ledger(AGAIN)
     shown = [a.signed(each) for each in (SECOND, FIRST)]
-    assert lineage.find(AGAIN, shown, held, a.NOW) == FIRST
+    assert old_versions.find(AGAIN, shown, held, a.NOW) == FIRST
     with pytest.raises(TrustError, match="no operator of this fleet signed"):
-        lineage.find(AGAIN, [shown[0], a.signed(FIRST, a.STRANGER)], held, a.NOW)
+        old_versions.find(AGAIN, [shown[0], a.signed(FIRST, a.STRANGER)], held, a.NOW)

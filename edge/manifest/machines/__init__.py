@@ -1,1 +1,0 @@
-"""Open this to change what a manifest may say of a virtual machine."""
