@@ -62,11 +62,14 @@ def between(before: Deployment | None, after: Deployment) -> tuple[Part, ...]:
     return tuple(parts)
 
 
-def fields(old: object, new: object) -> tuple[Field, ...]:
-    """Return the fields that differ between two values of one shape; None is empty."""
+def fields(old: object, new: object, *, is_verbatim: bool = False) -> tuple[Field, ...]:
+    """Return the fields that differ between two structs of one type; None is empty.
+
+    With ``is_verbatim``, strings are not quoted and files are shown by their content.
+    """
     before, after = _flat(old), _flat(new)
     return tuple(
-        _field(path, before.get(path), after.get(path))
+        _field(path, before.get(path), after.get(path), is_verbatim=is_verbatim)
         for path in sorted(before.keys() | after.keys())
         if before.get(path) != after.get(path)
     )
@@ -142,8 +145,11 @@ def _part(
     return Part(name=name, kind="changed", fields=fields(old, new))
 
 
-def _field(path: str, old: object, new: object) -> Field:
-    before, after = _text(path, old), _text(path, new)
+def _field(path: str, old: object, new: object, *, is_verbatim: bool) -> Field:
+    before, after = (
+        value if is_verbatim and isinstance(value, str) else _text(path, value)
+        for value in (old, new)
+    )
     if before == after:
         before, after = _exact(old), _exact(new)
     return Field(path=WRITTEN.get(path, path), before=before, after=after)

@@ -16,7 +16,7 @@ def test_what_changed_is_told_as_it_is_written() -> None:
     )
     assert [(each.field, each.before, each.after) for each in found] == [
         ("env.LOGO", "summer", "winter"),
-        ("image", "web:1 333333", "web:2 bbbbbb"),
+        ("image", "web:1 (333333333333)", "web:2 (bbbbbbbbbbbb)"),
         ("resources.memory", "", "64MiB"),
     ]
 
