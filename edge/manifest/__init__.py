@@ -1,8 +1,8 @@
-"""Open this to change what a manifest may say: TOML in, one clear error out.
+"""Parses and validates TOML deployment manifests.
 
-Promises: nothing is guessed (an unknown key, a missing unit or a contradiction is a
-`ManifestError` with file, line and path), defaults are the hardened ones, and whatever
-`parse` and `resolve` return can be signed. Fetching digests is the caller's part.
+Nothing is guessed: an unknown key, a missing unit or a contradiction raises
+`ManifestError` with file, line and path. Defaults are the hardened ones, and the result
+of `parse` and `resolve` can always be signed. The caller looks up image digests.
 """
 
 from edge.manifest.drafts import (

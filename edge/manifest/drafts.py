@@ -1,10 +1,10 @@
-"""A manifest as a value, and the step from image names to pinned images.
+"""The parsed manifest, and the step that pins its images to digests.
 
-A `Draft` is a workload that lacks one thing: what its image's name stands for. The
-caller asks the registry; `resolve` puts the answers in. An unresolved template has an
-image that no registry answers to, so signing one by mistake runs nothing.
-A `RolloutDraft` lacks the names of the devices in its waves: who signs looks at the
-fleet (`edge.ctl.deploy.rollout_limits`).
+A `Draft` is a workload whose image name is not resolved yet. The caller queries the
+registry, and `resolve` fills in the results. Until then the template has a placeholder
+image that no registry serves, so signing it by mistake runs nothing. A `RolloutDraft`
+lacks the device names of its waves; `edge.ctl.deploy.wave_resolution` adds them before
+signing.
 """
 
 from collections.abc import Mapping
@@ -23,7 +23,7 @@ UNRESOLVED = Image(reference="", digest=f"sha256:{'0' * 64}", platforms=())
 
 @dataclass(frozen=True, slots=True)
 class FileDraft:
-    """A file that a workload gets, by its name beside the manifest."""
+    """A file to mount into a workload; ``source`` is relative to the manifest."""
 
     target: str
     source: str
@@ -32,26 +32,26 @@ class FileDraft:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Draft:
-    """One workload of a manifest.
+    """One workload of a manifest, before its image is resolved to a digest.
 
-    ``image`` is what the person wrote; ``template`` holds every other field, validated
-    (its own image is `UNRESOLVED`); ``line`` is that of ``image`` in the file and
-    ``ports_line`` that of its ports, 0 when unknown.
+    ``image`` is the name as written. ``template`` holds every other field, validated;
+    its own image is `UNRESOLVED_IMAGE`. ``line`` and ``ports_line`` are the line
+    numbers of ``image`` and ``ports``, 0 if unknown.
     """
 
     image: str
     template: Workload
     files: tuple[FileDraft, ...] = ()
-    """Those that `edge.manifest.texts.with_files` has to read."""
+    """The files that `edge.manifest.with_files` has to read."""
     line: int = field(default=0, compare=False)
     ports_line: int = field(default=0, compare=False)
     is_exposed: bool = False
-    """Whether it serves the ports that its image names as well."""
+    """Whether the workload also serves the ports that its image exposes."""
     disk: str = ""
-    """What a virtual machine boots from, as written; ``image`` is QEMU's then."""
+    """The boot disk image of a virtual machine, as written; ``image`` is then QEMU."""
     disk_line: int = field(default=0, compare=False)
     has_default_failover: bool = field(default=False, compare=False)
-    """Whether the manifest leaves `failover` out."""
+    """Whether the manifest omits `failover`."""
 
     @property
     def name(self) -> str:
@@ -61,28 +61,28 @@ class Draft:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class WaveDraft:
-    """One wave as written: exactly one of count, share and label."""
+    """One rollout wave as written: exactly one of count, share and label is set."""
 
     count: int = 0
-    """So many devices, those of earlier waves included."""
+    """The number of devices, including those of earlier waves."""
     share: int = 0
-    """Ten-thousandths of all devices, those of earlier waves included."""
+    """Ten-thousandths of all devices, including those of earlier waves."""
     label: tuple[str, str] | None = None
-    """Devices that carry it; the key ``site`` is their site."""
+    """Selects devices by label; the key ``site`` selects by site."""
     line: int = field(default=0, compare=False)
 
     @property
     def is_whole(self) -> bool:
-        """Return whether it is the whole fleet."""
+        """Return whether the wave covers the whole fleet."""
         return self.share == WHOLE
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RolloutDraft:
-    """The ``[rollout]`` of a manifest.
+    """The ``[rollout]`` table of a manifest, before its waves are resolved to devices.
 
-    ``template`` holds every other field, validated; its own waves are the whole fleet
-    at once. ``line`` is that of the table, 0 when unknown.
+    ``template`` holds every other field, validated, with one wave for the whole fleet.
+    ``line`` is the table's line number, 0 if unknown.
     """
 
     template: Rollout
@@ -92,38 +92,38 @@ class RolloutDraft:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Manifest:
-    """A deployment as written: name, workloads sorted by name, and its rollout."""
+    """A parsed manifest: deployment name, workloads sorted by name, and rollout."""
 
     name: DeploymentName
     workloads: tuple[Draft, ...]
     rollout: RolloutDraft | None = None
     together: bool = False
-    """Whether all its workloads are on one device."""
+    """Whether all workloads are co-located on one device."""
     file: str = field(default="", compare=False)
     section: str = field(default="workload", compare=False)
-    """Where its file has the workloads; a Compose file calls them services."""
+    """The top-level key of the workloads in error paths: ``services`` for Compose."""
     given: Mapping[str, bytes] = field(default_factory=dict, compare=False, repr=False)
-    """Secrets that it brings along, by their short names; no manifest has any."""
+    """Secret values from a Compose file, by short name; empty for a TOML manifest."""
     optional_secrets: frozenset[str] = field(default=frozenset(), compare=False)
     """Names in ``given`` that may be signed in plain text if sealing is impossible."""
 
 
 def images(manifest: Manifest) -> tuple[str, ...]:
-    """Return each image the manifest names, once, sorted."""
-    found = {name for each in manifest.workloads for name in (each.image, each.disk)}
-    return tuple(sorted(found - {""}))
+    """Return the distinct image names in the manifest, sorted."""
+    names = {name for each in manifest.workloads for name in (each.image, each.disk)}
+    return tuple(sorted(names - {""}))
 
 
 def resolve(manifest: Manifest, images: Mapping[str, Image]) -> tuple[Workload, ...]:
-    """Return the workloads with their images pinned.
+    """Return the workloads with their images pinned to digests.
 
-    ``images`` maps what the person wrote to what the registry answered. Raises
-    `ManifestError` for an image that is not in it.
+    ``images`` maps each name as written to the registry's answer. Raises
+    `ManifestError` for an image that is missing from it.
     """
     for draft in manifest.workloads:
         for name in filter(None, (draft.image, draft.disk)):
             if name not in images:
-                problem = f'cannot run "{name}": nobody resolved it to a digest'
+                problem = f'cannot run "{name}": it was not resolved to a digest'
                 raise image_error(manifest, name, problem)
     return tuple(
         msgspec.structs.replace(
@@ -134,9 +134,9 @@ def resolve(manifest: Manifest, images: Mapping[str, Image]) -> tuple[Workload, 
 
 
 def image_error(manifest: Manifest, image: str, problem: str) -> ManifestError:
-    """Return the error that says ``problem`` where the manifest first names ``image``.
+    """Return an error located at the first use of ``image`` in the manifest.
 
-    For whoever asks the registry: "no such image" belongs to a line of the file.
+    This gives registry errors such as "no such image" a line number.
     """
     for draft in manifest.workloads:
         if image not in {draft.image, draft.disk}:
@@ -146,18 +146,18 @@ def image_error(manifest: Manifest, image: str, problem: str) -> ManifestError:
             key, line = "disk", draft.disk_line
         elif draft.disk:
             key = "qemu"
-            problem += f"; `edgectl image qemu {image.partition('@')[0]}` makes it"
-            problem += ', and qemu = "…" names another'
+            problem += f"; build it with `edgectl image qemu {image.partition('@')[0]}`"
+            problem += ', or choose another image with qemu = "…"'
         path = f"{manifest.section}.{draft.name}.{key}"
         return ManifestError(problem, path=path, file=manifest.file, line=line)
     return ManifestError(problem, file=manifest.file)
 
 
 def port_error(manifest: Manifest, workload: str, problem: str) -> ManifestError:
-    """Return the error that says ``problem`` where a workload's ports are.
+    """Return an error located at the ``ports`` of a workload.
 
-    For whoever knows the version that runs: its ports are in no file.
+    Used for conflicts with the running revision, which has no file to point to.
     """
-    found = (each.ports_line for each in manifest.workloads if each.name == workload)
-    path, line = f"{manifest.section}.{workload}.ports", next(found, 0)
+    lines = (each.ports_line for each in manifest.workloads if each.name == workload)
+    path, line = f"{manifest.section}.{workload}.ports", next(lines, 0)
     return ManifestError(problem, path=path, file=manifest.file, line=line)

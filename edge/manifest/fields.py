@@ -1,8 +1,8 @@
-"""Read the fields of a TOML table, each error with its place in the file.
+"""Reads the fields of a TOML table, and gives each error its position in the file.
 
-A converter takes what TOML gave and returns what we need, or raises ValueError with
-the whole sentence; this module alone knows where in the file the value stood. Unknown
-keys are refused with the nearest known one, so a typing error never passes in silence.
+A converter takes a raw TOML value and returns the parsed value, or raises ValueError
+with the complete message. Only this module knows the value's position. An unknown key
+is rejected with the closest known key as a hint, so typos never go unnoticed.
 """
 
 import re
@@ -27,7 +27,7 @@ _BARE_KEY = re.compile(r"[A-Za-z0-9_-]+")
 
 
 class Source(msgspec.Struct, frozen=True, kw_only=True, dict=True):
-    """The text of a manifest and the name of its file; lines are found when asked."""
+    """A manifest's text and file name; line numbers are computed on demand."""
 
     text: str
     file: str = ""
@@ -39,31 +39,31 @@ class Source(msgspec.Struct, frozen=True, kw_only=True, dict=True):
 
 
 class Place(msgspec.Struct, frozen=True, kw_only=True):
-    """Where a value stands: the text it comes from and the path to it."""
+    """The position of a value in a manifest: the source text and the key path."""
 
     source: Source
     path: Path = ()
 
     def at(self, *steps: str | int) -> "Place":
-        """Return the place ``steps`` further in."""
+        """Return the position of a nested key or list item."""
         return Place(source=self.source, path=self.path + steps)
 
     @property
     def line(self) -> int:
-        """Return the line of the value, or of what should hold it, or 0."""
+        """Return the line of the value or of its nearest parent, 0 if unknown."""
         for length in range(len(self.path), 0, -1):
             if line := self.source.lines.get(self.path[:length]):
                 return line
         return 0
 
     def error(self, problem: str) -> ManifestError:
-        """Return the error that says ``problem`` about this place."""
+        """Return a `ManifestError` located at this position."""
         path, file = dotted(self.path), self.source.file
         return ManifestError(problem, path=path, file=file, line=self.line)
 
 
 def dotted(path: Path) -> str:
-    """Return a path as people write it: ``workload.web.ports[1]``."""
+    """Return a key path in dotted form: ``workload.web.ports[1]``."""
     text = ""
     for step in path:
         if isinstance(step, int):
@@ -75,7 +75,7 @@ def dotted(path: Path) -> str:
 
 
 class Table(msgspec.Struct, frozen=True, kw_only=True):
-    """One table of the file, read key by key."""
+    """A TOML table with its position, and methods to read and validate its keys."""
 
     content: Mapping[str, object]
     place: Place
@@ -84,40 +84,40 @@ class Table(msgspec.Struct, frozen=True, kw_only=True):
         return key in self.content
 
     def error(self, key: str, problem: str) -> ManifestError:
-        """Return the error that says ``problem`` about ``key`` of this table."""
+        """Return a `ManifestError` located at ``key`` of this table."""
         return self.place.at(key).error(problem)
 
     def read(self, key: str, convert: Convert[T], default: T) -> T:
-        """Return ``key`` converted, or ``default`` when it is not there."""
+        """Return the converted value of ``key``, or ``default`` if it is absent."""
         if key not in self.content:
             return default
         return converted(self.content[key], convert, self.place.at(key))
 
     def items(self, key: str, convert: Convert[T]) -> tuple[T, ...]:
-        """Return the converted items of a list, none twice; () when not there."""
+        """Return the converted items of a list, () if absent; reject duplicates."""
         value = self.content.get(key, [])
         place = self.place.at(key)
-        found: list[T] = []
+        items: list[T] = []
         for index, item in enumerate(list_of(value, place)):
-            new = converted(item, convert, place.at(index))
-            if new in found:
-                raise place.at(index).error(f"cannot have {shown(item)} twice")
-            found.append(new)
-        return tuple(found)
+            converted_item = converted(item, convert, place.at(index))
+            if converted_item in items:
+                raise place.at(index).error(f"cannot list {shown(item)} twice")
+            items.append(converted_item)
+        return tuple(items)
 
     def pairs(
-        self, key: str, most: int = ENTRIES_MAX
+        self, key: str, max_entries: int = ENTRIES_MAX
     ) -> Iterator[tuple[str, object, Place]]:
-        """Yield key, value and place for each entry of a table whose keys are free."""
+        """Yield key, value and position of each entry of a free-form table."""
         value = self.content.get(key, {})
         place = self.place.at(key)
         entries = content_of(value, place)
-        _refuse_many(len(entries), most, place)
+        _check_length(len(entries), max_entries, place)
         for name, item in entries.items():
             yield name, item, place.at(name)
 
     def table(self, key: str, known: Mapping[str, str]) -> "Table":
-        """Return the table at ``key``, empty when not there."""
+        """Return the nested table at ``key``, empty if it is absent."""
         value = self.content.get(key, {})
         place = self.place.at(key)
         table = Table(content=content_of(value, place), place=place)
@@ -125,21 +125,21 @@ class Table(msgspec.Struct, frozen=True, kw_only=True):
         return table
 
     def allow(self, known: Mapping[str, str]) -> None:
-        """Raise for a key that is not in ``known``.
+        """Raise `ManifestError` for a key that is not in ``known``.
 
-        ``known`` maps each key to ""; a key mapped to a sentence is refused with it:
-        words people know from other tools.
+        ``known`` maps each valid key to "". A key that maps to a hint is rejected with
+        that hint; these are keys that users know from other tools.
         """
         for key in self.content:
             advice = known.get(key)
             if advice is None:
-                advice = _nearest(key, [name for name in known if not known[name]])
+                advice = _key_hint(key, [name for name in known if not known[name]])
             if advice:
                 raise self.error(key, f"cannot use the key {shown(key)}: {advice}")
 
 
 def converted(value: object, convert: Convert[T], place: Place) -> T:
-    """Return ``value`` converted; raise `ManifestError` with its place."""
+    """Convert ``value``; on failure raise `ManifestError` located at ``place``."""
     try:
         return convert(value)
     except ValueError as error:
@@ -147,26 +147,26 @@ def converted(value: object, convert: Convert[T], place: Place) -> T:
 
 
 def content_of(value: object, place: Place) -> dict[str, object]:
-    """Return ``value`` when it is a table."""
+    """Return ``value`` if it is a table, else raise `ManifestError`."""
     if not isinstance(value, dict):
         raise place.error(f"cannot use {shown(value)}: write a table, {{ key = … }}")
     return value
 
 
 def list_of(value: object, place: Place) -> list[object]:
-    """Return ``value`` when it is a list that is not too long."""
+    """Return ``value`` if it is a list of allowed length, else raise."""
     if not isinstance(value, list):
         raise place.error(f"cannot use {shown(value)}: write a list, [ … ]")
-    _refuse_many(len(value), ENTRIES_MAX, place)
+    _check_length(len(value), ENTRIES_MAX, place)
     return value
 
 
-def _refuse_many(count: int, most: int, place: Place) -> None:
-    if count > most:
-        raise place.error(f"cannot have {count} entries here: at most {most}")
+def _check_length(count: int, limit: int, place: Place) -> None:
+    if count > limit:
+        raise place.error(f"cannot have {count} entries here: at most {limit}")
 
 
-def _nearest(key: str, known: list[str]) -> str:
+def _key_hint(key: str, known: list[str]) -> str:
     if near := nearest(key, known):
         return f"did you mean {near}?"
     return f"known here are {', '.join(known)}"

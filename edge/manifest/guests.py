@@ -1,6 +1,6 @@
-"""A workload with ``disk``: its images, its data disks, and what it cannot have.
+"""Validates virtual machine workloads (those with ``disk``): images and data disks.
 
-Whatever would act on QEMU where people mean the guest is refused.
+Keys that would affect the QEMU container instead of the guest are rejected.
 """
 
 from collections.abc import Sequence
@@ -13,29 +13,29 @@ from edge.model import MIB, Volume, Workload
 from edge.placement import slot_kinds
 from edge.placement.values import NODE
 
-MEMORY_MIN = 16 * MIB  # less is a wrong unit
-SERIAL_MAX = 20  # characters of the name that virtio tells a guest
+MEMORY_MIN = 16 * MIB  # anything less is a unit mistake
+SERIAL_MAX = 20  # characters; virtio's limit for a disk's serial number
 DISKS_MAX = 16  # each takes one of the 32 slots of the guest's PCI bus
-_ITS_OWN = "the system on its disk decides that; leave it out"
-_AS_FILES = "a guest has no variables from outside"
+_SET_BY_GUEST = "the guest operating system controls this; remove it"
+_NO_ENV = "environment variables cannot be passed to a guest"
 REFUSED = {
     "image": "write `image` for a container, or `disk` for a virtual machine",
-    **dict.fromkeys(("command", "entrypoint", "user", "working_folder"), _ITS_OWN),
-    **dict.fromkeys(("groups", "init", "security", "shm_size"), _ITS_OWN),
-    **dict.fromkeys(("sysctls", "tmpfs", "ulimits"), _ITS_OWN),
-    "devices": "a guest gets no hardware of its device; leave it out",
-    "env": f"{_AS_FILES}; write `files`",
-    "reload": "a guest boots anew when its files change; leave it out",
+    **dict.fromkeys(("command", "entrypoint", "user", "working_folder"), _SET_BY_GUEST),
+    **dict.fromkeys(("groups", "init", "security", "shm_size"), _SET_BY_GUEST),
+    **dict.fromkeys(("sysctls", "tmpfs", "ulimits"), _SET_BY_GUEST),
+    "devices": "hardware cannot be passed through to a guest; remove it",
+    "env": f"{_NO_ENV}; write `files`",
+    "reload": "a guest reboots when its files change; remove it",
     "run": "a guest has no exit code; write `hours`, or use a container",
-    "stop_signal": "its power button stops it; leave it out",
-    "telemetry": "a guest reaches no socket of its device; leave it out",
+    "stop_signal": "a guest is stopped with its power button; remove it",
+    "telemetry": "a guest cannot reach the telemetry socket; remove it",
 }
 
 
 def images(table: Table) -> tuple[str, str]:
-    """Return the names of QEMU's image and of the disk; raise for keys of containers.
+    """Return the QEMU and disk image names; raise for container-only keys.
 
-    Unless it is named, QEMU's lies beside the disk.
+    By default the QEMU image is in the same registry folder as the disk image.
     """
     for key in ("disk", "qemu"):
         table.read(key, references.reference, None)
@@ -47,78 +47,79 @@ def images(table: Table) -> tuple[str, str]:
 
 
 def disks(table: Table) -> tuple[Volume, ...]:
-    """Return the data disks of a guest, each in a volume of its name."""
-    found = table.items("volumes", _disk)
-    if len(found) > DISKS_MAX:
-        problem = f"cannot give a guest {len(found)} disks: at most {DISKS_MAX}"
+    """Return a guest's data disks; each is stored in a volume of the same name."""
+    disks = table.items("volumes", _parse_disk)
+    if len(disks) > DISKS_MAX:
+        problem = f"cannot give a guest {len(disks)} disks: at most {DISKS_MAX}"
         raise table.error("volumes", problem)
-    for index, each in enumerate(found):
-        if any(each.source == other.source for other in found[:index]):
-            problem = f"cannot have two disks called {each.source}: rename one"
+    for index, disk in enumerate(disks):
+        if any(disk.source == other.source for other in disks[:index]):
+            problem = f"cannot have two disks called {disk.source}: rename one"
             raise table.place.at("volumes", index).error(problem)
-    return found
+    return disks
 
 
-def _disk(value: object) -> Volume:
+def _parse_disk(value: object) -> Volume:
     name, _, size = scalars.text(value).partition(":")
     if "/" in name or not size[:1].isdecimal():
-        raise scalars.wrong(value, 'a guest gets disks, no folders: write "data:20GiB"')
+        raise scalars.wrong(value, 'a guest needs a disk size: write "data:20GiB"')
     if not names.is_name(name):
         raise scalars.wrong(value, f"a disk's name is {names.NAME_RULE}")
     if len(name) > SERIAL_MAX:
         raise scalars.wrong(value, f"a disk's name has at most {SERIAL_MAX} characters")
-    whole = -(-scalars.size(MIB)(size) // MIB) * MIB
-    return Volume(source=name, target=f"{DISKS}/{name}", size=whole)
+    rounded = -(-scalars.size(MIB)(size) // MIB) * MIB
+    return Volume(source=name, target=f"{DISKS}/{name}", size=rounded)
 
 
 def check(table: Table, workload: Workload) -> None:
-    """Raise for a value that is right for a container, and not for a guest."""
+    """Raise for a value that is valid for a container but not for a guest."""
     at = table.place.at
     if workload.resources.memory < MEMORY_MIN:
-        problem = (
-            f"cannot boot a guest without {MEMORY_MIN // MIB}MiB of memory or more"
-        )
+        problem = f"cannot boot a guest with less than {MEMORY_MIN // MIB}MiB of memory"
         advice = 'write resources = { memory = "512MiB" }'
         raise at("resources", "memory").error(f"{problem}: {advice}")
     if workload.network == "host":
-        problem = "cannot give a guest the device's network"
-        raise at("network").error(f"{problem}: leave it out, and write `ports`")
+        problem = "cannot use the host network for a guest"
+        raise at("network").error(f"{problem}: remove it and write `ports`")
     if workload.health and not workload.health.http:
         key = next(each for each in sections.PROBES if getattr(workload.health, each))
-        problem = f"cannot probe a guest by {key}: QEMU would answer in its place"
+        problem = f"cannot probe a guest by {key}: that would only check QEMU"
         raise at("health", key).error(f'{problem}; write http = "http://:80/"')
     for name, target in workload.secrets.items():
         if not target.startswith("/"):
-            problem = f"cannot keep a secret in {target}: {_AS_FILES}"
+            problem = f"cannot keep a secret in {target}: {_NO_ENV}"
             raise at("secrets", name).error(f'{problem}; write "/run/secrets/{name}"')
 
 
 def refuse_shared(
     guests: Sequence[tuple[Workload, Place]], *, is_together: bool
 ) -> None:
-    """Raise where two guests would have one disk of one device: QEMU locks it.
+    """Raise if two guests would use the same disk on one device; QEMU locks it.
 
-    On two devices a name is two disks, and guests with ``hours`` may take turns.
+    The same disk name on two devices means two disks, and guests with ``hours`` may run
+    at different times.
     """
-    found = [(e, at) for e, at in guests if e.volumes and (e.every or e.replicas)]
-    for index, (one, place) in enumerate(found):
-        most = one.scale.max if one.scale else one.replicas
-        if most > 1 and (is_together or NODE in one.require):
-            problem = f"cannot give disk {one.volumes[0].source} to {most} guests"
-            advice = "write a workload for each, with a disk of its own"
-            raise place.at("replicas").error(f"{problem} of one device: {advice}")
-        for other, _ in found[:index]:
-            both = {e.source for e in one.volumes} & {e.source for e in other.volumes}
-            is_timed = one.hours and other.hours
-            if both and not is_timed and (is_together or _must_meet(one, other)):
-                problem = f"cannot share disk {min(both)} with {other.name}"
-                advice = "one guest uses it at a time; rename one"
+    with_disks = [(e, at) for e, at in guests if e.volumes and (e.every or e.replicas)]
+    for index, (guest, place) in enumerate(with_disks):
+        count = guest.scale.max if guest.scale else guest.replicas
+        if count > 1 and (is_together or NODE in guest.require):
+            problem = f"cannot give disk {guest.volumes[0].source} to {count} guests"
+            advice = "give each guest its own workload and disk"
+            raise place.at("replicas").error(f"{problem} on one device: {advice}")
+        for other, _ in with_disks[:index]:
+            shared = {e.source for e in guest.volumes} & {
+                e.source for e in other.volumes
+            }
+            timed = guest.hours and other.hours
+            if shared and not timed and (is_together or _share_devices(guest, other)):
+                problem = f"cannot share disk {min(shared)} with {other.name}"
+                advice = "only one guest can use a disk; rename one"
                 raise place.at("volumes").error(f"{problem} on one device: {advice}")
 
 
-def _must_meet(one: Workload, other: Workload) -> bool:
-    """Return whether two are bound to the same devices."""
-    if NODE in one.require:
-        return one.require[NODE] == other.require.get(NODE)
-    here, there = ((each.every, each.require, each.sites) for each in (one, other))
-    return here == there and one.every not in {"", slot_kinds.SITE}
+def _share_devices(first: Workload, second: Workload) -> bool:
+    """Return whether two workloads are bound to the same devices."""
+    if NODE in first.require:
+        return first.require[NODE] == second.require.get(NODE)
+    ours, theirs = ((each.every, each.require, each.sites) for each in (first, second))
+    return ours == theirs and first.every not in {"", slot_kinds.SITE}

@@ -1,7 +1,7 @@
-"""Words of the Linux kernel a manifest may use: capabilities and signals.
+"""Validates Linux capabilities, signals, ulimits and sysctls in a manifest.
 
-Unknown words are refused here, where a person reads the answer, and not on a device
-at night. Sources: capabilities(7) up to Linux 6.12, setrlimit(2).
+Unknown names are rejected here, where the operator sees the error, and not later on a
+device. Sources: capabilities(7) up to Linux 6.12, setrlimit(2).
 """
 
 import re
@@ -38,50 +38,50 @@ def capability(value: object) -> str:
     """Return a capability in upper case without ``CAP_``."""
     word = scalars.text(value).upper().removeprefix("CAP_")
     if word == "ALL":
-        raise wrong(value, "name each capability it needs; there is no word for all")
-    return _known(word, CAPABILITIES, value, "a Linux capability such as NET_ADMIN")
+        raise wrong(value, "list each capability that the workload needs")
+    return _require(word, CAPABILITIES, value, "a Linux capability such as NET_ADMIN")
 
 
 def stop_signal(value: object) -> str:
     """Return a signal's name in upper case with ``SIG``."""
     word = "SIG" + scalars.text(value).upper().removeprefix("SIG")
-    return _known(word, SIGNALS, value, "a signal such as SIGTERM")
+    return _require(word, SIGNALS, value, "a signal such as SIGTERM")
 
 
 def ulimit_name(value: object) -> str:
-    """Return the name of a limit of processes, as Docker has it."""
+    """Return a ulimit name, spelled as in Docker."""
     word = scalars.text(value)
-    return _known(word, ULIMITS, value, f"one of {', '.join(sorted(ULIMITS))}")
+    return _require(word, ULIMITS, value, f"one of {', '.join(sorted(ULIMITS))}")
 
 
 def ulimit(value: object) -> int:
-    """Return a limit of processes; -1 is unlimited."""
+    """Return a ulimit value; -1 means unlimited."""
     return scalars.whole(UNLIMITED, ULIMIT_MAX)(value)
 
 
 def sysctl(value: object) -> str:
-    """Return a setting of the kernel that each container has for itself."""
+    """Return the name of a sysctl; only namespaced (per-container) ones are valid."""
     text = scalars.text(value, scalars.SHORT_MAX)
     if not re.fullmatch(_SYSCTL, text):
-        advice = "a container has its own net.…, fs.mqueue.… and kernel.shm…, msg…, sem"
-        raise wrong(text, f"{advice}; others are set on the device")
+        advice = "containers can set only net.…, fs.mqueue.…, kernel.shm…, msg…, sem"
+        raise wrong(text, f"{advice}; set other sysctls on the device")
     return text
 
 
 def setting(value: object) -> str:
-    """Return what a setting of the kernel is set to: numbers, with blanks between."""
+    """Return a sysctl value: one or more numbers or words, separated by spaces."""
     text = str(value) if type(value) is int else scalars.text(value, 64)
     if not re.fullmatch(r"(?a)[\w.-]+(?:[ \t][\w.-]+)*", text):
         raise wrong(text, 'write a value such as 1 or "1024 65535"')
     return text
 
 
-def is_above(one: int, other: int) -> bool:
-    """Return whether one limit is wider than another."""
-    return other != UNLIMITED and (one == UNLIMITED or one > other)
+def is_above(limit: int, other: int) -> bool:
+    """Return whether ``limit`` is higher than ``other``; -1 is the highest."""
+    return other != UNLIMITED and (limit == UNLIMITED or limit > other)
 
 
-def _known(word: str, words: frozenset[str], value: object, kind: str) -> str:
+def _require(word: str, words: frozenset[str], value: object, kind: str) -> str:
     if word in words:
         return word
     near = nearest(word, sorted(words))

@@ -1,6 +1,6 @@
-"""Converters for what is more than one value: ports, volumes, labels, names, paths.
+"""Converters for structured manifest values: ports, volumes, labels, names, paths.
 
-Like `edge.manifest.scalars`: a value comes back, or ValueError with a sentence.
+As in `edge.manifest.scalars`, each returns the value or raises ValueError.
 """
 
 import ipaddress
@@ -16,7 +16,7 @@ PORT_MAX = 65535
 HOST_NAME_MAX = 64  # Linux's own limit
 PORTS_MAX = 128  # `edge.model.Workload.ports`
 
-# `re` compiles these when they are first used: most manifests need two or three.
+# `re` compiles these on first use: most manifests need only two or three.
 _PORT = (
     r"(?a)(?:(?P<address>\d+\.[\d.]+|\[[0-9a-fA-F:.]+\]):)?"
     r"(?:(?P<host>\d{1,5}):)?(?P<container>\d{1,5})(?:/(?P<protocol>tcp|udp))?"
@@ -52,7 +52,7 @@ _VOLUME_ADVICE = 'write "name:/path/inside" or "/path/on/device:/path/inside:ro"
 
 
 def name(value: object) -> str:
-    """Return a name of a deployment, workload, site, volume or secret."""
+    """Return a valid name of a deployment, workload, site, volume or secret."""
     text = scalars.text(value)
     if not names.is_name(text):
         raise wrong(text, f"a name is {names.NAME_RULE}")
@@ -60,7 +60,7 @@ def name(value: object) -> str:
 
 
 def port(value: object) -> Port:
-    """Return a published port; a bare number is the same on both sides."""
+    """Return a published port; a bare number is both host and container port."""
     if isinstance(value, int) and not isinstance(value, bool):
         number = _port_number(value, value)
         return Port(host=number, container=number)
@@ -77,25 +77,25 @@ def port(value: object) -> Port:
 
 
 def published(value: object) -> tuple[Port, ...]:
-    """Return the ports of one item: ``"8000-8010:8000-8010/udp"`` is eleven."""
+    """Return the ports of one ``ports`` item, such as ``"8000-8010:8000-8010/udp"``."""
     match = re.fullmatch(_RANGES, value) if isinstance(value, str) else None
     if match is None:
         return (port(value),)
-    inside = _range(match["first"], match["last"], value)
-    outside = inside
+    targets = _range(match["first"], match["last"], value)
+    host_ports = targets
     if match["host_first"]:
-        outside = _range(match["host_first"], match["host_last"], value)
-    if len(inside) != len(outside):
-        raise wrong(value, f"{len(outside)} ports can not stand for {len(inside)}")
-    pairs = zip(outside, inside, strict=True)
-    before, after = match["address"] or "", match["protocol"] or ""
-    return tuple(port(f"{before}{host}:{number}{after}") for host, number in pairs)
+        host_ports = _range(match["host_first"], match["host_last"], value)
+    if len(targets) != len(host_ports):
+        raise wrong(value, f"cannot map {len(host_ports)} ports to {len(targets)}")
+    pairs = zip(host_ports, targets, strict=True)
+    prefix, suffix = match["address"] or "", match["protocol"] or ""
+    return tuple(port(f"{prefix}{host}:{number}{suffix}") for host, number in pairs)
 
 
 def _range(first: str, last: str, value: object) -> range:
     low, high = _port_number(int(first), value), _port_number(int(last), value)
     if low > high:
-        raise wrong(value, "a range begins with its lowest port")
+        raise wrong(value, "a range must start with its lowest port")
     if high - low >= PORTS_MAX:
         advice = f'at most {PORTS_MAX} ports; with network = "host" all are open'
         raise wrong(value, advice)
@@ -104,7 +104,7 @@ def _range(first: str, last: str, value: object) -> range:
 
 def _port_number(number: int, value: object) -> int:
     if not 1 <= number <= PORT_MAX:
-        raise wrong(value, f"a port is from 1 to {PORT_MAX}")
+        raise wrong(value, f"a port must be from 1 to {PORT_MAX}")
     return number
 
 
@@ -116,7 +116,7 @@ def _address(text: str, value: object) -> str:
 
 
 def served(value: object) -> Serve:
-    """Return a port that containers answer on: 5432, ``"53/udp"``."""
+    """Return a container port listed in ``serves``: 5432 or ``"53/udp"``."""
     if isinstance(value, int) and not isinstance(value, bool):
         return Serve(port=_port_number(value, value))
     match = _SERVED.fullmatch(value) if isinstance(value, str) else None
@@ -127,16 +127,18 @@ def served(value: object) -> Serve:
 
 
 def partner(value: object) -> str:
-    """Return a workload of another deployment: ``"shop/db"``."""
+    """Return a reference to a workload of another deployment: ``"shop/db"``."""
     text = scalars.text(value, scalars.SHORT_MAX)
     deployment, slash, workload = text.partition("/")
     if not slash:
-        advice = 'write "shop/db"; workloads of this deployment need no word for it'
+        advice = 'write "shop/db"; workloads of this deployment need not be listed'
         raise wrong(text, advice)
-    for each in (deployment, workload):
-        if not names.is_name(each):
+    for part in (deployment, workload):
+        if not names.is_name(part):
             rule = f"a name is {names.NAME_RULE}"
-            raise wrong(text, f'{scalars.shown(each)} is none, {rule}; write "shop/db"')
+            raise wrong(
+                text, f'{scalars.shown(part)} is invalid, {rule}; write "shop/db"'
+            )
     return text
 
 
@@ -148,7 +150,7 @@ def volume(value: object) -> Volume:
     if not target or mode not in _MODES:
         raise wrong(text, _VOLUME_ADVICE)
     if source.startswith((".", "~")):
-        raise wrong(text, 'a folder of the device is a whole path: "/srv/data:/data"')
+        raise wrong(text, 'a host path must be absolute: "/srv/data:/data"')
     if not source.startswith("/") and not names.is_name(source):
         raise wrong(text, f"a volume's name is {names.NAME_RULE}")
     return Volume(
@@ -159,7 +161,7 @@ def volume(value: object) -> Volume:
 
 
 def tmpfs(value: object) -> Tmpfs:
-    """Return a folder in memory: ``"/run"`` or ``"/cache:size=64MiB,mode=1777"``."""
+    """Return a tmpfs mount: ``"/run"`` or ``"/cache:size=64MiB,mode=1777"``."""
     match = re.fullmatch(_TMPFS, scalars.text(value))
     if match is None:
         raise wrong(value, _TMPFS_ADVICE)
@@ -176,7 +178,7 @@ def tmpfs(value: object) -> Tmpfs:
 
 
 def group(value: object) -> str:
-    """Return a group inside the container: a name, or a number."""
+    """Return a group name or group id inside the container."""
     if isinstance(value, int) and not isinstance(value, bool) and value >= 0:
         return str(value)
     text = scalars.text(value, scalars.SHORT_MAX)
@@ -186,7 +188,7 @@ def group(value: object) -> str:
 
 
 def hostname(value: object) -> str:
-    """Return a host name: labels of letters, digits and inner hyphens, with dots."""
+    """Return a host name: dot-separated labels of letters, digits and hyphens."""
     text = scalars.text(value, HOST_NAME_MAX)
     if not re.fullmatch(_HOST_NAME, text):
         raise wrong(text, 'write a host name such as "camera"')
@@ -194,7 +196,7 @@ def hostname(value: object) -> str:
 
 
 def address(value: object) -> str:
-    """Return an IP address in its one spelling."""
+    """Return an IP address in canonical form."""
     text = scalars.text(value, HOST_NAME_MAX)
     try:
         return str(ipaddress.ip_address(text))
@@ -203,31 +205,33 @@ def address(value: object) -> str:
 
 
 def alias(value: object) -> str:
-    """Return a name that programs look up; unlike a workload's it may have a ``_``."""
+    """Return a DNS alias; unlike a workload name it may contain ``_``."""
     text = scalars.text(value, HOST_NAME_MAX)
     if not re.fullmatch(_ALIAS, text) or text.isdecimal() or text == "localhost":
-        raise wrong(text, 'write a name that programs look up, such as "home_db"')
+        raise wrong(text, 'write a host name such as "home_db"')
     return text
 
 
 def path(value: object) -> str:
-    """Return an absolute path in its one spelling, and not ``/`` itself."""
+    """Return a normalised absolute path other than ``/``."""
     text = scalars.text(value)
     steps = text.split("/")
-    is_whole = len(steps) > 1 and not steps[0] and all(steps[1:])
-    is_plain = is_whole and not _DOTS.intersection(steps)
-    if not is_plain or not text.isprintable():
-        raise wrong(text, 'write a whole path such as "/var/lib/x", no ".", "..", "//"')
+    is_absolute = len(steps) > 1 and not steps[0] and all(steps[1:])
+    is_normalised = is_absolute and not _DOTS.intersection(steps)
+    if not is_normalised or not text.isprintable():
+        raise wrong(text, 'write an absolute path without ".", ".." or "//"')
     return text
 
 
 def label(value: object) -> tuple[str, str]:
-    """Return key and value of ``"role=sensor"``; ``fact.`` keys may be asked for."""
-    key, equals, word = scalars.text(value).partition("=")
-    is_regular = names.LABEL_KEY.fullmatch(key) and names.LABEL_VALUE.fullmatch(word)
-    if not equals or not is_regular:
+    """Return key and value of ``"role=sensor"``; ``fact.`` keys are allowed."""
+    key, equals, label_text = scalars.text(value).partition("=")
+    is_valid = names.LABEL_KEY.fullmatch(key) and names.LABEL_VALUE.fullmatch(
+        label_text
+    )
+    if not equals or not is_valid:
         raise wrong(value, 'write a label such as "role=sensor"')
-    return key, word
+    return key, label_text
 
 
 def every(value: object) -> str:
@@ -240,7 +244,7 @@ def every(value: object) -> str:
 
 
 def user(value: object) -> str:
-    """Return a user inside the container: name or number, with or without group."""
+    """Return a container user: a name or uid, optionally with a group."""
     text = scalars.text(value, scalars.SHORT_MAX)
     if not re.fullmatch(_USER, text):
         raise wrong(text, 'write a user such as "1000", "app" or "app:app"')
@@ -251,12 +255,12 @@ def variable(value: object) -> str:
     """Return the name of an environment variable."""
     text = scalars.text(value, scalars.SHORT_MAX)
     if not re.fullmatch(_VARIABLE, text):
-        raise wrong(text, "a variable is letters, digits and _, not a digit first")
+        raise wrong(text, "use letters, digits and _, and do not start with a digit")
     return text
 
 
 def secret_variable(value: object) -> str:
-    """Return a variable that holds a secret, ``"$DB_PASSWORD"``; a shell sets it."""
+    """Return a secret's target variable, ``"$DB_PASSWORD"``; a shell sets it."""
     text = scalars.text(value, scalars.SHORT_MAX)
     if not re.fullmatch(_SHELL_VARIABLE, text):
         raise wrong(text, 'write a variable such as "$DB_PASSWORD", or a path')
@@ -264,34 +268,34 @@ def secret_variable(value: object) -> str:
 
 
 def setting(value: object) -> str:
-    """Return an environment variable's value; a number must be written as text."""
+    """Return an environment variable's value; numbers must be quoted."""
     if isinstance(value, (bool, int, float)):
-        advice = f'the environment holds text, write "{scalars.shown(value)}"'
+        advice = f'environment values must be strings, write "{scalars.shown(value)}"'
         raise wrong(value, advice)
     return scalars.text(value)
 
 
 def argument(value: object) -> str:
-    """Return one word of a command."""
+    """Return one argument of a command."""
     if isinstance(value, (bool, int, float)):
-        raise wrong(value, f'arguments are text, write "{scalars.shown(value)}"')
+        raise wrong(value, f'arguments must be strings, write "{scalars.shown(value)}"')
     return scalars.text(value)
 
 
 def device(value: object) -> str:
-    """Return a device as `edge.placement.devices` reads it, in its one spelling."""
+    """Return a device mapping in the canonical form of `edge.placement.devices`."""
     text = scalars.text(value)
-    asked = devices.read(text)
-    for each in (asked.source, asked.inside):
-        if not re.fullmatch(_DEVICE, path(each)):
+    mapping = devices.read(text)
+    for device_path in (mapping.source, mapping.inside):
+        if not re.fullmatch(_DEVICE, path(device_path)):
             raise wrong(text, _DEVICE_ADVICE)
-    if re.match(_BY_NUMBER, asked.source):
-        raise wrong(text, "a device's number changes; write one of its names")
-    return devices.written(asked)
+    if re.match(_BY_NUMBER, mapping.source):
+        raise wrong(text, "device numbers are not stable; use the device's name")
+    return devices.written(mapping)
 
 
 def http(value: object) -> str:
-    """Return the address of an HTTP probe; an empty host is the container itself."""
+    """Return the URL of an HTTP probe; an empty host means the container."""
     text = scalars.text(value)
     match = re.fullmatch(_HTTP, text)
     if match is None:
@@ -302,7 +306,7 @@ def http(value: object) -> str:
 
 
 def tcp(value: object) -> str:
-    """Return where a TCP probe connects; an empty host is the container itself."""
+    """Return the address of a TCP probe; an empty host means the container."""
     text = scalars.text(value, scalars.SHORT_MAX)
     match = re.fullmatch(_TCP, text)
     if match is None:

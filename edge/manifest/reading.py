@@ -1,6 +1,6 @@
-"""TOML text to `Manifest`: the outermost table, and what tomli refuses.
+"""Parses TOML text into a `Manifest`: top-level keys and checks across workloads.
 
-Refused before anything else: text that is too long.
+The size limit is checked before anything is parsed.
 """
 
 import re
@@ -26,7 +26,7 @@ KEYS = {
     "workload": "",
     "rollout": "",
     "together": "",
-    "version": "versions are counted when a deployment is signed; leave it out",
+    "version": "revisions are numbered automatically; remove it",
     "services": "a Compose file is not a manifest; write [workload.NAME] tables",
 }
 
@@ -34,9 +34,9 @@ _DUPLICATE = re.compile(r"twice|overwrite|Duplicate")
 
 
 def parse(text: str, *, file: str = "") -> Manifest:
-    """Return the manifest in ``text``; ``file`` is its name, for errors only.
+    """Parse a manifest; ``file`` is only used in error messages.
 
-    Raises `ManifestError` for the first thing that is wrong, with path and line.
+    Raises `ManifestError`, with path and line, for the first problem.
     """
     place = Place(source=Source(text=text, file=file))
     root = Table(content=load(place), place=place)
@@ -46,7 +46,7 @@ def parse(text: str, *, file: str = "") -> Manifest:
     name = root.read("name", parts.name, "")
     tables = list(root.pairs("workload", WORKLOADS_MAX))
     if not tables:
-        raise place.error("cannot deploy no workload at all: write [workload.NAME]")
+        raise place.error("cannot deploy without a workload: write [workload.NAME]")
     tables.sort(key=lambda table: table[0])
     drafts = [
         workloads.draft(
@@ -57,15 +57,15 @@ def parse(text: str, *, file: str = "") -> Manifest:
         for key, value, at in tables
     ]
     for draft in drafts:
-        if problem := _no_broker(draft.template, drafts):
+        if problem := _broker_problem(draft.template, drafts):
             raise place.at("workload", draft.name, "run", "topic").error(problem)
     is_together = root.read("together", scalars.flag, default=False)
     if any(draft.template.needs for draft in drafts):
-        drafts = _linked(drafts, root, is_together=is_together)
+        drafts = _resolve_needs(drafts, root, is_together=is_together)
     if is_together:
         places = [at for _, _, at in tables]
-        _refuse_apart([*zip(drafts, places, strict=True)])
-    _refuse_shared_disks(drafts, place, is_together=is_together)
+        _check_colocation([*zip(drafts, places, strict=True)])
+    _check_shared_disks(drafts, place, is_together=is_together)
     return Manifest(
         name=DeploymentName(name),
         workloads=tuple(drafts),
@@ -76,44 +76,43 @@ def parse(text: str, *, file: str = "") -> Manifest:
 
 
 def bound(written: Manifest, node: str, text: str) -> Manifest:
-    """Return a manifest whose workloads run on one device only; ``text`` is its own.
+    """Return the manifest with all workloads pinned to one device by a label.
 
-    The device gets the label that they ask for. Raises `ManifestError` where several
-    need not be together, and where one is to be on others as well.
+    ``text`` is the manifest's source, for error positions. The caller labels the
+    device. Raises `ManifestError` if there are several workloads without ``together``,
+    or if a workload must also run on other devices.
     """
     place = Place(source=Source(text=text, file=written.file))
     if len(written.workloads) > 1 and not written.together:
-        problem = f"cannot choose {node} for several workloads that may be apart"
+        problem = f"cannot pin several independent workloads to {node}"
         raise place.error(f"{problem}: write together = true at the top")
-    drafts = []
-    for each in written.workloads:
-        at, template = place.at("workload", each.name), each.template
+    pinned = []
+    for draft in written.workloads:
+        at, template = place.at("workload", draft.name), draft.template
         if template.every:
-            problem = (
-                f"cannot run it on {node} alone: it is {slot_kinds.told(template)}"
-            )
+            problem = f"cannot pin it to {node}: it is {slot_kinds.told(template)}"
             raise at.at("every").error(problem)
         if template.require.get(NODE, node) != node:
-            asked = f"{NODE}={template.require[NODE]}"
-            problem = f"cannot run it on {node}: it asks for {asked}"
+            required = f"{NODE}={template.require[NODE]}"
+            problem = f"cannot pin it to {node}: it requires {required}"
             raise at.at("require").error(problem)
         require = {**template.require, NODE: node}
         template = msgspec.structs.replace(template, require=require)
-        drafts.append(replace(each, template=template))
-    _refuse_shared_disks(drafts, place, is_together=written.together)
-    return replace(written, workloads=tuple(drafts))
+        pinned.append(replace(draft, template=template))
+    _check_shared_disks(pinned, place, is_together=written.together)
+    return replace(written, workloads=tuple(pinned))
 
 
-def _refuse_shared_disks(drafts: list[Draft], top: Place, *, is_together: bool) -> None:
-    found = [(e.template, top.at("workload", e.name)) for e in drafts if e.disk]
-    if found:
-        from edge.manifest import guests  # noqa: PLC0415 - few have any
+def _check_shared_disks(drafts: list[Draft], top: Place, *, is_together: bool) -> None:
+    machines = [(e.template, top.at("workload", e.name)) for e in drafts if e.disk]
+    if machines:
+        from edge.manifest import guests  # noqa: PLC0415 - rarely needed
 
-        guests.refuse_shared(found, is_together=is_together)
+        guests.refuse_shared(machines, is_together=is_together)
 
 
-def _no_broker(function: Workload, drafts: list[Draft]) -> str:
-    """Return why a function could never reach its broker, "" where it may."""
+def _broker_problem(function: Workload, drafts: list[Draft]) -> str:
+    """Return why a function could never reach its MQTT broker, or ""."""
     if function.run is None or not function.run.topic:
         return ""
     from edge.runs import sources  # noqa: PLC0415 - few manifests have a function
@@ -122,66 +121,68 @@ def _no_broker(function: Workload, drafts: list[Draft]) -> str:
     host = source.host
     if source.is_address:
         return ""
-    known = {each.partition("/")[2] for each in function.calls}
-    for each in drafts:
-        if each.template.serves or each.is_exposed:
-            known |= {each.name, *each.template.aliases}
-    problem = f"cannot listen to {host}"
+    known = {draft.partition("/")[2] for draft in function.calls}
+    for draft in drafts:
+        if draft.template.serves or draft.is_exposed:
+            known |= {draft.name, *draft.template.aliases}
+    problem = f"cannot subscribe to {host}"
     if host in known:
-        advice = 'with network = "none": it may call nobody; leave `network` out'
+        advice = 'with network = "none"; remove `network`'
         return f"{problem} {advice}" if function.network == "none" else ""
-    if any(each.name == host for each in drafts):
+    if any(draft.name == host for draft in drafts):
         return f"{problem}: write serves = [{source.port}] in [workload.{host}]"
     advice = f'write calls = ["DEPLOYMENT/{host}"], or the address of the broker'
-    return f"{problem}: it is no workload that {function.name} may call; {advice}"
+    return f"{problem}: {function.name} may call no such workload; {advice}"
 
 
-def _refuse_apart(drafts: list[tuple[Draft, Place]]) -> None:
-    """Raise where what is to share a device could not, or would not leave it as one."""
-    asked = [(each.template, at) for each, at in drafts]
-    asked = [(each, at) for each, at in asked if each.every or each.replicas]
-    for index, (one, place) in enumerate(asked):
-        if one.failover == "strict":
-            problem = 'cannot be "strict" together with others: each has its own lease'
-            advice = 'write "available" or "none", or leave `together` out'
+def _check_colocation(drafts: list[tuple[Draft, Place]]) -> None:
+    """Raise if ``together`` workloads cannot share a device or fail over as a group."""
+    active = [(each.template, at) for each, at in drafts]
+    active = [(each, at) for each, at in active if each.every or each.replicas]
+    for index, (workload, place) in enumerate(active):
+        if workload.failover == "strict":
+            problem = 'cannot use "strict" with `together`: leases are per workload'
+            advice = 'write "available" or "none", or remove `together`'
             raise place.at("failover").error(f"{problem}; {advice}")
-        if one.scale:
-            problem = "cannot follow the load while all replicas share one device"
-            advice = "write a number, or leave `together` out"
+        if workload.scale:
+            problem = "cannot autoscale while all replicas share one device"
+            advice = "write a number, or remove `together`"
             raise place.at("replicas").error(f"{problem}: {advice}")
-        if one.replicas > 1 and one.ports:
-            problem = f"cannot publish a port {one.replicas} times on one device"
+        if workload.replicas > 1 and workload.ports:
+            problem = f"cannot publish a port {workload.replicas} times on one device"
             raise place.at("ports").error(f"{problem}, and `together` is true")
-        for other, _ in asked[:index]:
-            if found := _apart(other, one):
-                key, problem = found
+        for other, _ in active[:index]:
+            if conflict := _colocation_conflict(other, workload):
+                key, problem = conflict
                 raise place.at(key).error(f"{problem}, and `together` is true")
 
 
-def _apart(one: Workload, other: Workload) -> tuple[str, str] | None:
-    """Return the field of ``other`` that keeps two from one device, and why."""
+def _colocation_conflict(first: Workload, other: Workload) -> tuple[str, str] | None:
+    """Return the field of ``other`` that prevents co-location, and the reason."""
     for key in ("every", "failover", "rejoin"):
-        here, there = getattr(one, key), getattr(other, key)
-        if here != there:
-            said = f"{scalars.shown(there)}, where {one.name} has {scalars.shown(here)}"
-            return key, f"cannot have {key} = {said}"
-    if one.sites and other.sites and not set(one.sites) & set(other.sites):
-        return "sites", f"cannot be at other sites than {one.name}"
+        first_value, other_value = getattr(first, key), getattr(other, key)
+        if first_value != other_value:
+            has, wants = scalars.shown(first_value), scalars.shown(other_value)
+            return key, f"cannot have {key} = {wants}, where {first.name} has {has}"
+    if first.sites and other.sites and not set(first.sites) & set(other.sites):
+        return "sites", f"cannot run without a site in common with {first.name}"
     for key, value in other.require.items():
-        if one.require.get(key, value) != value:
-            found = f"{key}={value}, where {one.name} asks for {one.require[key]}"
-            return "require", f"cannot ask for {found}"
+        if first.require.get(key, value) != value:
+            labels = f"{key}={value}, where {first.name} requires {first.require[key]}"
+            return "require", f"cannot require {labels}"
     for port in other.ports:
-        if any(ports.clash(port, each) for each in one.ports):
+        if any(ports.clash(port, each) for each in first.ports):
             return (
                 "ports",
-                f"cannot publish port {ports.spelled(port)} as {one.name} does",
+                f"cannot publish port {ports.spelled(port)} as {first.name} does",
             )
     return None
 
 
-def _linked(drafts: list[Draft], root: Table, *, is_together: bool) -> list[Draft]:
-    """Return workloads that wait for others: steps are where the others are."""
+def _resolve_needs(
+    drafts: list[Draft], root: Table, *, is_together: bool
+) -> list[Draft]:
+    """Validate ``needs``; a step without placement keys inherits its placement."""
     from edge.runs import needs  # noqa: PLC0415 - few manifests have any
 
     written = fields.content_of(root.content["workload"], root.place)
@@ -191,18 +192,18 @@ def _linked(drafts: list[Draft], root: Table, *, is_together: bool) -> list[Draf
         if isinstance(each, dict) and not each.keys() & set(needs.PLACE)
     ]
     workloads = needs.placed({each.name: each.template for each in drafts}, unplaced)
-    if found := needs.fault(workloads, is_together=is_together):
-        at = root.place.at("workload", found.workload, "needs", found.position)
-        raise at.error(found.problem)
+    if fault := needs.fault(workloads, is_together=is_together):
+        at = root.place.at("workload", fault.workload, "needs", fault.position)
+        raise at.error(fault.problem)
     return [replace(each, template=workloads[each.name]) for each in drafts]
 
 
 def load(place: Place) -> dict[str, object]:
-    """Return the TOML document; raise `ManifestError` for what is not TOML."""
+    """Return the TOML document; raise `ManifestError` if it is invalid or too large."""
     try:
         size = len(place.source.text.encode())
         if size > TEXT_MAX:
-            raise place.error(f"cannot read {size} bytes: at most {TEXT_MAX} are read")
+            raise place.error(f"cannot read {size} bytes: the limit is {TEXT_MAX}")
         return dict(tomli.loads(place.source.text))
     except tomli.TOMLDecodeError as error:
         raise _syntax_error(error, place.source) from error
@@ -211,7 +212,7 @@ def load(place: Place) -> dict[str, object]:
 
 
 def _syntax_error(error: tomli.TOMLDecodeError, source: Source) -> ManifestError:
-    """Return tomli's error with its line, duplicates by their own name."""
+    """Convert a tomli error to a `ManifestError`; duplicate keys get their own text."""
     problem = f"cannot read this as TOML: {error.msg}, column {error.colno}"
     if _DUPLICATE.search(error.msg):
         problem = f"cannot use one name twice: {error.msg}, column {error.colno}"

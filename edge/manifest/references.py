@@ -1,9 +1,9 @@
-"""The name of an image as people write it, taken apart.
+"""Parses image references into registry, repository, tag and digest.
 
-A name says its registry: ``web:1`` could come from anywhere, and whoever owns that
-anywhere would choose what runs. A name without tag or digest means ``:latest``; it is
-pinned at signing like any other, so what runs never changes by itself.
-Source of the grammar: distribution/reference (OCI distribution specification).
+A reference must name its registry: ``web:1`` could resolve to any registry, whose owner
+would then choose what runs. Without tag or digest it means ``:latest``. Every image is
+pinned to a digest at signing, so a running workload never changes by itself. Source of
+the grammar: distribution/reference (OCI distribution specification).
 """
 
 import re
@@ -26,7 +26,7 @@ _ADVICE = 'write "registry/name:tag" or "registry/name@sha256:…", lower-case'
 
 
 class Reference(msgspec.Struct, frozen=True, kw_only=True):
-    """``registry/repository:tag@digest``; tag and digest may be ""."""
+    """An image reference, ``registry/repository:tag@digest``; "" for absent parts."""
 
     registry: str
     repository: str
@@ -35,17 +35,17 @@ class Reference(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def name(self) -> str:
-        """Return ``registry/repository``: `edge.model.Image.reference`."""
+        """Return ``registry/repository``, as in `edge.model.Image.reference`."""
         return f"{self.registry}/{self.repository}"
 
 
 def reference(value: object) -> Reference:
-    """Return the parts of an image's name; raise ValueError when it is none."""
+    """Parse an image reference; raise ValueError if it is invalid."""
     text = scalars.text(value, scalars.SHORT_MAX)
     first = text.partition("/")[0]
     match = _REFERENCE.fullmatch(text)
     if "/" not in text or not (match is None or _is_registry(first)):
-        raise wrong(text, f"it does not say which registry; {_advice(text)}")
+        raise wrong(text, f"the registry is missing; {_docker_hub_hint(text)}")
     if match is None:
         raise wrong(text, _ADVICE)
     tag, digest = match["tag"] or "", match["digest"] or ""
@@ -57,15 +57,15 @@ def reference(value: object) -> Reference:
     )
 
 
-def _advice(text: str) -> str:
-    """Return how to write a name without a registry; elsewhere it is Docker Hub's."""
+def _docker_hub_hint(text: str) -> str:
+    """Return a hint for a name without registry; Docker would use Docker Hub."""
     folder = "" if "/" in text else "library/"
-    whole = f"docker.io/{folder}{text}"
-    if _REFERENCE.fullmatch(whole) is None:
+    qualified = f"docker.io/{folder}{text}"
+    if _REFERENCE.fullmatch(qualified) is None:
         return _ADVICE
-    return f'write "{whole}" for the one of Docker Hub'
+    return f'write "{qualified}" for Docker Hub'
 
 
 def _is_registry(first: str) -> bool:
-    """Return whether a first component can be a host rather than a folder."""
+    """Return whether the first path component looks like a host name."""
     return first == "localhost" or "." in first or ":" in first

@@ -1,8 +1,8 @@
-"""What `edgectl plan` says about a workload before anyone signs it.
+"""Security warnings and notes that `edgectl plan` shows for a workload.
 
-`weakenings` names every field that gives back what the hardened defaults take away;
-`notes` says what will not happen as one may expect. Sentences go after the workload's
-name: "web: keeps the capability NET_ADMIN".
+`weakenings` lists every setting that relaxes the hardened defaults. `notes` lists
+behaviour that may be unexpected. Each text follows the workload's name: "web: keeps the
+capability NET_ADMIN".
 """
 
 from urllib.parse import urlsplit
@@ -17,77 +17,79 @@ PRIORITIES = frozenset({"nice", "rtprio"})
 
 
 def weakenings(workload: Workload) -> tuple[str, ...]:
-    """Return a sentence for each field that is weaker than its default."""
-    return (*_security(workload), *_device(workload), *_process(workload))
+    """Return a warning for each setting that is less secure than its default."""
+    return (*_security(workload), *_host_access(workload), *_process(workload))
 
 
 def _security(workload: Workload) -> list[str]:
     security = workload.security
     word = "capability" if len(security.capabilities) == 1 else "capabilities"
-    kept = ", ".join(security.capabilities)
-    found = [f"keeps the {word} {kept}"] if kept else []
+    capabilities = ", ".join(security.capabilities)
+    warnings = [f"keeps the {word} {capabilities}"] if capabilities else []
     if security.privileges:
-        found.append("set-uid programs in it may gain privileges")
+        warnings.append("set-uid programs in it may gain privileges")
     if not security.seccomp:
-        found.append("may make every system call, seccomp is off")
-    return found
+        warnings.append("may make every system call, seccomp is off")
+    return warnings
 
 
-def _device(workload: Workload) -> list[str]:
-    found = [f"uses the device's {device}" for device in workload.devices]
-    found += [_host_path(volume) for volume in workload.volumes if _is_host(volume)]
+def _host_access(workload: Workload) -> list[str]:
+    warnings = [f"uses the device's {device}" for device in workload.devices]
+    warnings += [
+        _host_path(volume) for volume in workload.volumes if _is_host_path(volume)
+    ]
     if workload.network == "host":
-        found.append("shares the device's network: every interface, every port")
-    return found
+        warnings.append("uses the host network, with all its interfaces and ports")
+    return warnings
 
 
 def _process(workload: Workload) -> list[str]:
-    found = []
+    warnings = []
     if workload.resources.pids > PIDS:
         pids = workload.resources.pids
-        found.append(f"may start {pids} processes and threads, usual are {PIDS}")
-    found += [
-        f"may raise its own priority on the device's processor (ulimits.{name})"
+        warnings.append(f"may start {pids} processes and threads (default: {PIDS})")
+    warnings += [
+        f"may raise its own CPU priority (ulimits.{name})"
         for name in sorted(PRIORITIES & workload.ulimits.keys())
     ]
     if not workload.init:
-        found.append("runs without an init of ours: its image must bring one")
+        warnings.append("runs without an init process, so its image must provide one")
     if workload.user.partition(":")[0] in ROOT:
-        found.append("runs as root inside the container, whatever the image says")
+        warnings.append("runs as root in the container, overriding the image's user")
     if workload.secrets and workload.takers > TAKERS:
         takers = workload.takers
-        found.append(f"up to {takers} stand-ins hold its secrets, usual are {TAKERS}")
-    return found
+        warnings.append(f"up to {takers} standbys hold its secrets (default: {TAKERS})")
+    return warnings
 
 
-def _is_host(volume: Volume) -> bool:
+def _is_host_path(volume: Volume) -> bool:
     return volume.source.startswith("/")
 
 
 def _host_path(volume: Volume) -> str:
     verb = "reads" if volume.read_only else "reads and writes"
-    return f"{verb} {volume.source} of the device"
+    return f"{verb} {volume.source} on the device"
 
 
 def notes(workload: Workload) -> tuple[str, ...]:
-    """Return what a reader of the manifest might expect and will not get."""
-    found = []
-    kept = sorted({volume.source for volume in workload.volumes})
-    if workload.failover != "none" and kept:
-        found.append(f"what is in {', '.join(kept)} stays on the device it was on")
+    """Return notes on behaviour that the manifest's author may not expect."""
+    texts = []
+    volumes = sorted({volume.source for volume in workload.volumes})
+    if workload.failover != "none" and volumes:
+        texts.append(f"data in {', '.join(volumes)} does not move on failover")
     if not workload.every and not workload.replicas:
-        found.append("has replicas = 0 and runs nowhere")
+        texts.append("has replicas = 0 and runs nowhere")
     if workload.scale:
-        load = f"they use more than {workload.scale.cpu} % of their cpus"
-        found.append(f"gets up to {workload.scale.max} replicas while {load}")
+        load = f"CPU use is above {workload.scale.cpu} % of `cpus`"
+        texts.append(f"scales up to {workload.scale.max} replicas while {load}")
     if _probes_device(workload):
-        advice = 'for the container leave "localhost" out: "http://:80/", ":80"'
-        found.append(f"its health check asks the device itself; {advice}")
-    return tuple(found)
+        advice = 'to probe the container, omit "localhost": "http://:80/", ":80"'
+        texts.append(f"its health check probes the device itself; {advice}")
+    return tuple(texts)
 
 
 def _probes_device(workload: Workload) -> bool:
-    """Return whether a probe names the device, where elsewhere it is the container."""
+    """Return whether a probe targets localhost, which here means the device."""
     health = workload.health
     if health is None or workload.network != "bridge":
         return False

@@ -1,8 +1,8 @@
-"""The ``[rollout]`` table to a `RolloutDraft`, contradictions refused.
+"""Parses and validates the ``[rollout]`` table into a `RolloutDraft`.
 
-What no fleet could follow is an error here, with its line: waves that do not grow or
-do not end with everybody, a limit under which nothing may ever change, a window that
-never opens, two copies that would want one port.
+Settings that no fleet could follow are errors with a line number: waves that do not
+grow or do not end with the whole fleet, a limit that allows no change, a window that
+never opens, or old and new containers that need the same port.
 """
 
 import re
@@ -18,15 +18,7 @@ from edge.manifest.fields import Table
 from edge.manifest.scalars import wrong
 from edge.model import Workload
 from edge.rollout import crontab, order, strategies, windows
-from edge.rollout.shapes import (
-    WHOLE,
-    Limit,
-    OnFailure,
-    Order,
-    Rollout,
-    Wave,
-    Window,
-)
+from edge.rollout.shapes import WHOLE, Limit, OnFailure, Order, Rollout, Wave, Window
 from edge.rollout.strategies import Strategy, StrategyName
 
 WAVES_MAX = 32  # `edge.rollout.shapes.Rollout.waves`
@@ -36,7 +28,7 @@ PROGRESS_DEADLINE = (1.0, 7 * 86_400.0)
 LASTS = (windows.LASTS_MIN, windows.LASTS_MAX)
 KEYS = {
     **{field.name: "" for field in msgspec.structs.fields(Rollout)},
-    "auto_promote": "waves follow each other; write on_failure to say what stops them",
+    "auto_promote": "waves advance automatically; on_failure sets what stops them",
     "batch_size": "write max_unavailable",
     "canary": 'write strategy = "canary" and waves = ["1", "100%"]',
     "max_parallel": "write max_unavailable",
@@ -45,7 +37,7 @@ KEYS = {
     "parallelism": "write max_unavailable",
 }
 OWN_ZONES = frozenset({"localtime", "posixrules"})
-"""Files among the time zones that each machine sets for itself."""
+"""Entries of the time zone database that differ from machine to machine."""
 WINDOW_KEYS = {
     **{field.name: "" for field in msgspec.structs.fields(Window)},
     "cron": "write opens",
@@ -59,7 +51,7 @@ ON_FAILURES: tuple[OnFailure, ...] = ("rollback", "pause")
 ORDERS: tuple[Order, ...] = ("auto", "start-first", "stop-first")
 KEEP_FOR = (0.0, 7 * 86_400.0)
 KEPT_FOR = 600.0
-"""Seconds an old set is kept where the manifest says nothing."""
+"""Seconds for which the old (blue) replicas are kept by default."""
 
 DEFAULT = Rollout(strategy="rolling", waves=(Wave(share=WHOLE),))
 
@@ -70,7 +62,7 @@ _LIMIT_ADVICE = 'write a count, 1, or a share, "25%"'
 
 
 def draft(root: Table, workloads: Sequence[Workload]) -> RolloutDraft | None:
-    """Return the rollout as written, None without one; raise `ManifestError`."""
+    """Return the ``[rollout]`` table, None if absent; raise `ManifestError`."""
     if "rollout" not in root:
         return None
     table = root.table("rollout", KEYS)
@@ -94,8 +86,8 @@ def draft(root: Table, workloads: Sequence[Workload]) -> RolloutDraft | None:
         window=_window(table),
         keep_for=_keep_for(table, strategy),
     )
-    _refuse_contradictions(table, template)
-    _refuse_clash(table, template, workloads)
+    _check_consistency(table, template)
+    _check_side_by_side(table, template, workloads)
     return RolloutDraft(
         template=template, waves=_waves(table, strategy), line=table.place.line
     )
@@ -108,26 +100,26 @@ def _keep_for(table: Table, strategy: Strategy) -> float:
     if strategy.has_two_sets:
         return table.read("keep_for", scalars.duration(*KEEP_FOR), KEPT_FOR)
     if "keep_for" in table:
-        problem = "cannot keep an old set: only a blue-green rollout has one"
-        raise table.error("keep_for", f"{problem}; leave it out")
+        problem = "cannot keep old replicas: only a blue-green rollout does that"
+        raise table.error("keep_for", f"{problem}; remove it")
     return DEFAULT.keep_for
 
 
 def _limit(table: Table, strategy: Strategy) -> Limit:
     if strategy.is_limited:
         return table.read("max_unavailable", limit, DEFAULT.max_unavailable)
-    what = "what changes all at once"
+    subject = "an all-at-once rollout"
     if strategy.has_two_sets:
-        what = "a blue-green rollout, the old set serves until the promote"
+        subject = "a blue-green rollout, whose old replicas serve until promotion"
     for key in ("max_unavailable", "group_by"):
         if key in table:
-            problem = f"cannot limit {what}: leave it out, or write"
+            problem = f"cannot limit {subject}: remove it, or write"
             raise table.error(key, f'{problem} strategy = "rolling"')
     return Limit(share=WHOLE)
 
 
 def limit(value: object) -> Limit:
-    """Return a count of replicas, or the share of them in ``"25%"``."""
+    """Parse ``max_unavailable``: a replica count, or a share such as ``"25%"``."""
     if isinstance(value, str) and _SHARE.fullmatch(value):
         return Limit(share=_share(value))
     if isinstance(value, str):
@@ -138,34 +130,34 @@ def limit(value: object) -> Limit:
 def _waves(table: Table, strategy: Strategy) -> tuple[WaveDraft, ...]:
     if "waves" not in table:
         return tuple(wave(each) for each in strategy.waves)
-    found = table.items("waves", wave)
-    if len(found) > WAVES_MAX:
-        raise table.error("waves", f"cannot have {len(found)} waves: at most 32")
-    if not found or not found[-1].is_whole:
-        problem = "cannot leave devices out for good: the last wave is the whole fleet"
+    waves = table.items("waves", wave)
+    if len(waves) > WAVES_MAX:
+        raise table.error("waves", f"cannot have {len(waves)} waves: at most 32")
+    if not waves or not waves[-1].is_whole:
+        problem = "cannot skip devices: the last wave must cover the whole fleet"
         raise table.error("waves", f'{problem}, end with "100%"')
-    if len(found) > 1 and not strategy.is_limited:
-        raise table.error("waves", _one_wave(strategy))
-    if len(found) == 1 < len(strategy.waves):
-        problem = "cannot try it on a canary: there is no wave before the whole fleet"
+    if len(waves) > 1 and not strategy.is_limited:
+        raise table.error("waves", _waves_unsupported(strategy))
+    if len(waves) == 1 < len(strategy.waves):
+        problem = "cannot run a canary rollout with only one wave"
         raise table.error("waves", f'{problem}; write waves = ["1", "100%"]')
-    _refuse_shrinking(table, found)
+    _check_waves_grow(table, waves)
     return tuple(
         replace(each, line=table.place.at("waves", index).line)
-        for index, each in enumerate(found)
+        for index, each in enumerate(waves)
     )
 
 
-def _one_wave(strategy: Strategy) -> str:
+def _waves_unsupported(strategy: Strategy) -> str:
     if strategy.has_two_sets:
-        problem = "cannot bring up a new set in waves: one promote switches to all"
-        return f'{problem} of it; leave them out, or write strategy = "canary"'
-    problem = "cannot change all at once in waves: leave them out"
+        problem = "cannot use waves with blue-green: promotion switches all replicas"
+        return f'{problem} at once; remove them, or write strategy = "canary"'
+    problem = "cannot use waves with all-at-once: remove them"
     return f'{problem}, or write strategy = "rolling"'
 
 
 def wave(value: object) -> WaveDraft:
-    """Return one wave; a bare number is a count."""
+    """Parse one wave; a bare number is a device count."""
     if isinstance(value, int) and not isinstance(value, bool):
         return WaveDraft(count=scalars.whole(1, COUNT_MAX)(value))
     text = scalars.text(value, scalars.SHORT_MAX)
@@ -180,25 +172,25 @@ def wave(value: object) -> WaveDraft:
 
 def _share(text: str) -> int:
     match = _SHARE.fullmatch(text)
-    assert match is not None  # noqa: S101 - callers looked
+    assert match is not None  # noqa: S101 - checked by the callers
     share = int(match[1]) * 100 + int((match[2] or "").ljust(2, "0"))
     if not 0 < share <= WHOLE:
-        raise wrong(text, "a share is from 0.01% to 100%")
+        raise wrong(text, "a share must be from 0.01% to 100%")
     return share
 
 
-def _refuse_shrinking(table: Table, waves: tuple[WaveDraft, ...]) -> None:
-    """Raise for a wave that cannot be larger than one before it."""
+def _check_waves_grow(table: Table, waves: tuple[WaveDraft, ...]) -> None:
+    """Raise for a wave that is not larger than an earlier one."""
     count = share = 0
-    for index, each in enumerate(waves):
+    for index, step in enumerate(waves):
         place = table.place.at("waves", index)
-        if (each.count and each.count <= count) or (each.share and each.share <= share):
-            problem = "cannot shrink: each wave includes those before it"
+        if (step.count and step.count <= count) or (step.share and step.share <= share):
+            problem = "cannot shrink a wave: each wave includes the earlier ones"
             raise place.error(f"{problem}, so write a larger one")
-        if each.count and share:
-            problem = "cannot count devices after a share of them: nobody knows which"
-            raise place.error(f"{problem} is more; write counts first")
-        count, share = each.count or count, each.share or share
+        if step.count and share:
+            problem = "cannot use a count after a percentage: either could be"
+            raise place.error(f"{problem} larger; write counts first")
+        count, share = step.count or count, step.share or share
 
 
 def _window(table: Table) -> Window | None:
@@ -207,21 +199,21 @@ def _window(table: Table) -> Window | None:
     inner = table.table("window", WINDOW_KEYS)
     for key, example in (("opens", '"0 2 * * *"'), ("lasts", '"2h"')):
         if key not in inner:
-            problem = f"cannot tell when the window {key}"
+            problem = f"cannot use a window without `{key}`"
             raise inner.place.error(f"{problem}: write {key} = {example}")
-    found = Window(
+    window = Window(
         opens=inner.read("opens", _opens, ""),
         lasts=inner.read("lasts", scalars.duration(*LASTS), 0.0),
         zone=inner.read("zone", zone, "UTC"),
         spread=inner.read("spread", scalars.duration(0.0, windows.LASTS_MAX), 0.0),
     )
-    if said := windows.problem(found):
-        raise inner.error("spread", f"cannot use this window: {said}")
-    return found
+    if reason := windows.problem(window):
+        raise inner.error("spread", f"cannot use this window: {reason}")
+    return window
 
 
 def _opens(value: object) -> str:
-    """Return the five fields in their one spelling."""
+    """Return a cron expression with normalised whitespace."""
     text = " ".join(scalars.text(value, scalars.SHORT_MAX).split())
     if crontab.read(text).is_never:
         raise wrong(text, "the window never opens, no year has such a day")
@@ -229,7 +221,7 @@ def _opens(value: object) -> str:
 
 
 def zone(value: object) -> str:
-    """Return the name of a time zone that is known here."""
+    """Return the name of a time zone that this machine knows."""
     text = scalars.text(value, scalars.SHORT_MAX)
     if text.rpartition("/")[2] in OWN_ZONES:
         problem = "it differs from device to device"
@@ -239,50 +231,54 @@ def zone(value: object) -> str:
     return text
 
 
-def _refuse_contradictions(table: Table, template: Rollout) -> None:
+def _check_consistency(table: Table, template: Rollout) -> None:
     if template.healthy_for >= template.progress_deadline:
         key = "healthy_for" if "healthy_for" in table else "progress_deadline"
         problem = f"cannot be healthy for {template.healthy_for:g} s within"
         advice = "write a longer progress_deadline or a shorter healthy_for"
         raise table.error(key, f"{problem} {template.progress_deadline:g} s: {advice}")
     if template.order == "stop-first" and template.max_unavailable == Limit():
-        problem = "cannot stop the old copy first when none may be unavailable"
+        problem = "cannot stop the old replica first with max_unavailable = 0"
         advice = 'write order = "start-first", or a max_unavailable of 1'
         raise table.error("max_unavailable", f"{problem}: {advice}")
 
 
-def _refuse_clash(
+def _check_side_by_side(
     table: Table, template: Rollout, workloads: Iterable[Workload]
 ) -> None:
-    """Raise where an old copy must stop first, and that is not what was asked for."""
-    for each in workloads:
-        if each.reload and strategies.of(template.strategy).has_two_sets:
-            problem = f"cannot reload files of {each.name} in two sets: the old one"
-            advice = 'would have the new ones; leave `reload` out, or write "canary"'
+    """Raise if old and new replicas must run side by side but would conflict."""
+    for workload in workloads:
+        if workload.reload and strategies.of(template.strategy).has_two_sets:
+            problem = f"cannot reload files of {workload.name} with blue-green: the old"
+            advice = 'replicas would get them too; remove `reload`, or write "canary"'
             raise table.error("strategy", f"{problem} {advice}")
-        if each.disk and each.volumes and template.order == "start-first":
-            problem = f"cannot start a new guest of {each.name} beside the old one"
-            why = f"that has disk {each.volumes[0].source}"
+        if workload.disk and workload.volumes and template.order == "start-first":
+            problem = f"cannot start a new guest of {workload.name} beside the old one"
+            why = f"both would use disk {workload.volumes[0].source}"
             raise table.error("order", f'{problem}: {why}; write order = "auto"')
-        why = order.clash(each, template)
+        why = order.clash(workload, template)
         if why and strategies.of(template.strategy).has_two_sets:
-            raise table.error(*_never_beside(each, template, why))
+            raise table.error(*_blue_green_error(workload, template, why))
         if why and template.order == "start-first":
-            problem = f"cannot start a new copy of {each.name} beside the old one"
+            problem = (
+                f"cannot start a new replica of {workload.name} beside the old one"
+            )
             raise table.error("order", f'{problem}: {why}; write order = "auto"')
         if why and template.max_unavailable == Limit():
-            problem = f"cannot replace {each.name} when none may be unavailable"
-            advice = "so the old copy stops first; write max_unavailable = 1"
+            problem = f"cannot replace {workload.name} with max_unavailable = 0"
+            advice = "so the old replica stops first; write max_unavailable = 1"
             raise table.error("max_unavailable", f"{problem}: {why}, {advice}")
 
 
-def _never_beside(workload: Workload, template: Rollout, why: str) -> tuple[str, str]:
-    """Return the field and the sentence for what cannot be in two sets."""
-    problem = f"cannot run two sets of {workload.name}: {why}"
+def _blue_green_error(
+    workload: Workload, template: Rollout, why: str
+) -> tuple[str, str]:
+    """Return the key and message for a workload that cannot run blue-green."""
+    problem = f"cannot use blue-green for {workload.name}: {why}"
     if template.order == "stop-first":
-        advice = 'leave it out, or write strategy = "rolling"'
+        advice = 'remove it, or write strategy = "rolling"'
         return "order", f"{problem}; {advice}"
     advice = 'write strategy = "canary" or "rolling"'
     if workload.failover != "strict" and not (workload.disk and workload.volumes):
-        advice += ', or order = "start-first" where two copies can share that'
+        advice += ', or order = "start-first" if two replicas can share that'
     return "strategy", f"{problem}; {advice}"

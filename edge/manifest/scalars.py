@@ -1,8 +1,8 @@
-"""Converters for single values: text, switches, numbers, sizes and durations.
+"""Converters for scalar values: strings, booleans, numbers, sizes and durations.
 
-Each takes what TOML gave, and returns the value or raises ValueError with a sentence
-that begins "cannot" and says what to write instead. Nothing is converted silently:
-``"3"`` is not a number, ``1`` is not true, and a size without a known unit is refused.
+Each takes a raw TOML value and returns the parsed value, or raises ValueError with a
+message that starts with "cannot" and says what to write instead. Nothing is coerced:
+``"3"`` is not a number, ``1`` is not true, and a size with an unknown unit is rejected.
 """
 
 import math
@@ -15,12 +15,12 @@ from edge.legible import nearest
 
 L = TypeVar("L", bound=str)
 
-SHOWN_MAX = 60  # characters of a value quoted back: the error stays one line
+SHOWN_MAX = 60  # keeps an error message on one line
 SHORT_MAX = 256  # `edge.names.Short`
 TEXT_MAX = 4096  # `edge.names.Text`
-WHOLE_MAX = 2**53 - 1  # what every JSON reader can hold
+WHOLE_MAX = 2**53 - 1  # the largest integer that every JSON parser can hold
 
-# Bounded digits: int() of a very long number is slow, and refused by Python.
+# Digits are bounded: int() of a very long number is slow, and Python rejects it.
 _SIZE = re.compile(r"(\d{1,15}(?:\.\d{1,9})?) ?([KMG]i?B)", re.ASCII)
 _DURATION = re.compile(r"(\d{1,15}(?:\.\d{1,9})?) ?(ms|s|m|h)", re.ASCII)
 _BYTES = {
@@ -35,7 +35,7 @@ _MILLISECONDS = {"ms": 1, "s": 1000, "m": 60_000, "h": 3_600_000}
 
 
 def shown(value: object) -> str:
-    """Return ``value`` as it may stand in an error: short, and spelled as in TOML."""
+    """Format a value for an error message: shortened, and in TOML syntax."""
     if isinstance(value, int) and not isinstance(value, bool):
         # str() of an int of more than 4,300 digits raises.
         return str(value) if abs(value) <= WHOLE_MAX else "a number this large"
@@ -44,7 +44,7 @@ def shown(value: object) -> str:
     if isinstance(value, list):
         return "a list"
     if isinstance(value, (str, bool, float)):
-        # What could steer a terminal is escaped.
+        # Escape terminal control characters.
         is_plain = isinstance(value, str) and value.isprintable()
         import json  # noqa: PLC0415 - only errors show values
 
@@ -54,30 +54,29 @@ def shown(value: object) -> str:
 
 
 def wrong(value: object, advice: str) -> ValueError:
-    """Return the error for a value that can not be used."""
+    """Return the error for an invalid value, with advice on how to fix it."""
     return ValueError(f"cannot use {shown(value)}: {advice}")
 
 
-def text(value: object, longest: int = TEXT_MAX) -> str:
-    """Return ``value`` when it is text that fits; NUL ends no argument of a program."""
+def text(value: object, max_length: int = TEXT_MAX) -> str:
+    """Return a string that is short enough and has no NUL, which would truncate it."""
     if not isinstance(value, str):
-        raise wrong(value, "write text in quotes")
-    if len(value) > longest:
-        raise wrong(value, f"at most {longest} characters fit here")
+        raise wrong(value, "write a string in quotes")
+    if len(value) > max_length:
+        raise wrong(value, f"the limit is {max_length} characters")
     if "\0" in value:
-        raise wrong(value, "a NUL character can not be passed to a program")
+        raise wrong(value, "a NUL character cannot be passed to a program")
     return value
 
 
 def flag(value: object) -> bool:
-    """Return ``value`` when it is true or false."""
     if not isinstance(value, bool):
         raise wrong(value, "write true or false, without quotes")
     return value
 
 
 def whole(low: int, high: int) -> Callable[[object], int]:
-    """Return the converter of whole numbers from ``low`` to ``high``."""
+    """Return a converter for integers from ``low`` to ``high``."""
 
     def convert(value: object) -> int:
         if not isinstance(value, int) or isinstance(value, bool):
@@ -90,16 +89,16 @@ def whole(low: int, high: int) -> Callable[[object], int]:
 
 
 def number(low: float, high: float) -> Callable[[object], float]:
-    """Return the converter of numbers from ``low`` to ``high``."""
+    """Return a converter for numbers from ``low`` to ``high``."""
 
     def convert(value: object) -> float:
-        return _between(_number(value, "write a number"), low, high, value)
+        return _check_range(_number(value, "write a number"), low, high, value)
 
     return convert
 
 
 def choice(options: Sequence[L]) -> Callable[[object], L]:
-    """Return the converter of one word out of ``options``."""
+    """Return a converter that accepts one of ``options``."""
 
     def convert(value: object) -> L:
         word = text(value)
@@ -114,7 +113,7 @@ def choice(options: Sequence[L]) -> Callable[[object], L]:
 
 
 def size(low: int) -> Callable[[object], int]:
-    """Return the converter of sizes in bytes: ``"32MiB"``, or a bare whole number."""
+    """Return a converter for sizes in bytes: ``"32MiB"``, or a bare integer."""
 
     def convert(value: object) -> int:
         count = _size(value)
@@ -135,10 +134,10 @@ def _size(value: object) -> int:
 
 
 def duration(low: float, high: float) -> Callable[[object], float]:
-    """Return the converter of durations in seconds: ``"500ms"``, or a bare number."""
+    """Return a converter for durations in seconds: ``"500ms"``, or a bare number."""
 
     def convert(value: object) -> float:
-        return _between(_duration(value), low, high, value, " seconds")
+        return _check_range(_duration(value), low, high, value, " seconds")
 
     return convert
 
@@ -163,7 +162,7 @@ def _number(value: object, advice: str) -> float:
     return float(value)
 
 
-def _between(
+def _check_range(
     value: float, low: float, high: float, given: object, unit: str = ""
 ) -> float:
     if not low <= value <= high:

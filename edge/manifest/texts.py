@@ -1,6 +1,6 @@
-"""Files that lie beside a manifest and are signed with it, and labels in their texts.
+"""Config files that are signed with a manifest, and ``@{label}`` placeholders.
 
-`parse` sees the manifest alone; whoever has its folder reads the files (`with_files`).
+`parse` sees only the manifest. The caller supplies the files through `with_files`.
 """
 
 from collections.abc import Callable, Mapping
@@ -18,36 +18,36 @@ from edge.placement import values
 
 COUNT_MAX = 64  # `edge.model.Workload.files`
 Read = Callable[[str], bytes]
-"""Returns a file by its name in the manifest; raises `OSError`."""
+"""Returns a file's content by its name in the manifest; raises `OSError`."""
 
 
 def files(table: Table) -> tuple[FileDraft, ...]:
-    """Return the files of a workload: path in the container, and name beside it."""
+    """Return a workload's files, each with its container path and source name."""
     taken = {each.target: "a volume" for each in mounts.volumes(table)}
-    taken |= {each.target: "a folder in memory" for each in mounts.tmpfs(table)}
+    taken |= {each.target: "a tmpfs mount" for each in mounts.tmpfs(table)}
     taken |= dict.fromkeys(mounts.secrets(table).values(), "a secret")
     folders = mounts.secret_folders(table)
-    found = []
+    drafts = []
     for target, value, place in table.pairs("files", COUNT_MAX):
         converted(target, parts.path, place)
-        _check(target, taken, folders, place)
-        found.append(FileDraft(target, converted(value, scalars.text, place), place))
-    return tuple(found)
+        _check_target(target, taken, folders, place)
+        drafts.append(FileDraft(target, converted(value, scalars.text, place), place))
+    return tuple(drafts)
 
 
 def reload(table: Table) -> str:
-    """Return the signal after which a program reads its files again."""
+    """Return the signal that makes the workload reload its files, or ""."""
     if "reload" in table and "files" not in table:
-        problem = "cannot reload what is not there: `reload` is for `files`"
+        problem = "cannot use `reload` without `files`"
         raise table.error("reload", problem)
     return table.read("reload", kernel.stop_signal, "")
 
 
-def _check(
+def _check_target(
     target: str, taken: Mapping[str, str], folders: set[str], place: Place
 ) -> None:
     if mounts.is_systems(target) or target in mounts.PODMANS:
-        problem = f"cannot put a file at {target}: the container needs what is there"
+        problem = f"cannot put a file at {target}: it is a system path"
         raise place.error(problem)
     if target in taken:
         raise place.error(f"cannot put a file at {target}: {taken[target]} is there")
@@ -57,17 +57,17 @@ def _check(
 
 
 def labels(texts: Mapping[str, str], place: Place) -> tuple[str, ...]:
-    """Return the labels that stand in texts; raise for one that no device can have."""
-    found = values.used(texts.values())
-    for each in found:
-        if not names.LABEL_KEY.fullmatch(each) or each.startswith(FACT_PREFIX):
-            problem = f"cannot use @{{{each}}}: write a label that you gave the device"
-            raise place.error(f"{problem}, or @@{{ for the text @{{ itself")
-    return found
+    """Return the label keys used as ``@{key}``; raise for an invalid key."""
+    keys = values.used(texts.values())
+    for key in keys:
+        if not names.LABEL_KEY.fullmatch(key) or key.startswith(FACT_PREFIX):
+            problem = f"cannot use @{{{key}}}: write a label that you gave the device"
+            raise place.error(f"{problem}, or @@{{ for a literal @{{")
+    return keys
 
 
 def with_files(manifest: Manifest, read: Read) -> Manifest:
-    """Return a manifest with the content of all files it names."""
+    """Return the manifest with the content of all its files loaded."""
     drafts = tuple(_with_files(each, read) for each in manifest.workloads)
     return replace(manifest, workloads=drafts)
 
@@ -75,19 +75,19 @@ def with_files(manifest: Manifest, read: Read) -> Manifest:
 def _with_files(draft: Draft, read: Read) -> Draft:
     if not draft.files:
         return draft
-    found = {each.target: _content(each, read) for each in draft.files}
+    contents = {each.target: _read_text(each, read) for each in draft.files}
     place = draft.files[0].place
-    if (size := sum(len(text.encode()) for text in found.values())) > FILES_MAX:
+    if (size := sum(len(text.encode()) for text in contents.values())) > FILES_MAX:
         problem = f"cannot sign {size} bytes of files for a workload"
         raise place.error(f"{problem}: at most {FILES_MAX}; put them into an image")
-    known = {*draft.template.values, *labels(found, place)}
+    label_keys = {*draft.template.values, *labels(contents, place)}
     template = msgspec.structs.replace(
-        draft.template, files=found, values=tuple(sorted(known))
+        draft.template, files=contents, values=tuple(sorted(label_keys))
     )
     return replace(draft, template=template)
 
 
-def _content(file: FileDraft, read: Read) -> str:
+def _read_text(file: FileDraft, read: Read) -> str:
     try:
         content = read(file.source)
     except OSError as error:
@@ -101,6 +101,6 @@ def _content(file: FileDraft, read: Read) -> str:
     except UnicodeDecodeError:
         text = "\0"
     if "\0" in text:
-        problem = f"cannot sign {file.source}: it is no text in UTF-8"
+        problem = f"cannot sign {file.source}: it is not UTF-8 text"
         raise file.place.error(f"{problem}; put it into an image")
     return text

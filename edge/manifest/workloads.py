@@ -1,9 +1,8 @@
-"""One ``[workload.NAME]`` table to a `Draft`, contradictions refused.
+"""Parses and validates one ``[workload.NAME]`` table into a `Draft`.
 
-What can not both be meant is an error, never a silent choice: ``every`` with
-``replicas`` or a failover, a lease for what is not ``strict``, published ports without
-a network namespace of its own, two probes, secrets in a folder that the container needs
-for itself.
+Contradictions are errors and are never resolved silently. Examples: ``every`` with
+``replicas`` or failover, a lease without ``strict``, published ports without a network
+namespace, two probes, or secrets in a system folder.
 """
 
 import re
@@ -15,35 +14,27 @@ from edge.manifest import kernel, mounts, parts, references, scalars, sections, 
 from edge.manifest.drafts import UNRESOLVED, Draft
 from edge.manifest.fields import Place, Table, converted
 from edge.manifest.scalars import shown
-from edge.model import (
-    Failover,
-    Network,
-    Port,
-    Rejoin,
-    Scale,
-    Ulimit,
-    Workload,
-)
+from edge.model import Failover, Network, Port, Rejoin, Scale, Ulimit, Workload
 from edge.names import FACT_PREFIX
 from edge.placement import ports, slot_kinds
 
 REPLICAS_MAX = 10_000
-RANGE = {"min": "", "max": "", "cpu": "", "memory": "only `cpu` decides how many"}
-CPU_TARGET = 70  # percent: room for the minutes until one more answers
+RANGE = {"min": "", "max": "", "cpu": "", "memory": "autoscaling uses only `cpu`"}
+CPU_TARGET = 70  # percent; leaves headroom while a new replica starts
 TAKERS_MAX = 100
-SHM_MIN = 1024 * 1024  # bytes; less is a forgotten unit
+SHM_MIN = 1024 * 1024  # bytes; less means a missing unit
 STOP_AFTER = (0.0, 3600.0)
 LEASE = (3.0, 3600.0)
-"""Less than 3 s is lost at one late packet: the guard ends it a margin earlier."""
+"""Below 3 s one late packet loses the lease, as the guard expires it a bit early."""
 FAILOVERS: tuple[Failover, ...] = ("available", "strict", "none")
 REJOINS: tuple[Rejoin, ...] = ("keep_original", "keep_taker", "keep_longest")
 NETWORKS: tuple[Network, ...] = ("bridge", "host", "none")
 GIVEN = frozenset(
     {"EDGE_DEPLOYMENT", "EDGE_FENCE", "EDGE_NODE", "EDGE_REVISION", "EDGE_SLOT"}
 )
-"""Variables that its device sets in every container."""
+"""Environment variables that the device sets in every container."""
 GIVEN_TO_RUNS = GIVEN | {"EDGE_ATTEMPT", "EDGE_RUN"}
-# "" is a field; a sentence answers a word people know from other tools.
+# A valid key maps to "". A key known from other tools maps to a hint.
 KEYS = {
     **{field.name: "" for field in msgspec.structs.fields(Workload)},
     "qemu": "",
@@ -52,7 +43,7 @@ KEYS = {
     "args": "write `command`",
     "build": "build and push the image first, then name it in `image`",
     "cap_add": "write security = { capabilities = [ … ] }",
-    "container_name": "its replica names it; write `hostname` for its name inside",
+    "container_name": "containers are named automatically; see `hostname`",
     "configs": "write `files`",
     "count": "write `replicas`",
     "depends_on": "write `needs`",
@@ -61,7 +52,7 @@ KEYS = {
     "expose": "write `serves`",
     "extra_hosts": "write `hosts`",
     "ingress": 'write publish = "site"',
-    "gpus": "name the nodes in `devices`",
+    "gpus": "list the device files in `devices`",
     "group_add": "write `groups`",
     "healthcheck": "write `health`",
     "links": "workloads of a deployment call each other by name; write `serves`",
@@ -70,11 +61,11 @@ KEYS = {
     "memory": 'write resources = { memory = "…" }',
     "cpus": "write resources = { cpus = … }",
     "network_mode": "write `network`",
-    "platform": "each device gets the image for its processor; leave it out",
-    "privileged": "name what it needs in `security` and `devices`",
+    "platform": "each device pulls the image for its architecture; remove it",
+    "privileged": "list what it needs in `security` and `devices`",
     "stop_grace_period": "write `stop_after`",
-    "pull_policy": "an image is pinned by its digest; leave it out",
-    "restart": "a replica that ends is started again; for work that ends write `run`",
+    "pull_policy": "images are pinned by digest; remove it",
+    "restart": "replicas always restart when they exit; for a job write `run`",
     "scale": 'write replicas = { min = 1, max = 4, cpu = "70%" }',
     "schedule": 'write run = { at = "0 2 * * *" }',
     "working_dir": "write `working_folder`",
@@ -85,7 +76,7 @@ DEFAULT = Workload(name="default", image=UNRESOLVED)
 
 
 def draft(name: str, table: Table, deployment: str) -> Draft:
-    """Return workload ``name`` as written in ``table``; raise `ManifestError`."""
+    """Parse the table of workload ``name``; raise `ManifestError` if it is invalid."""
     table.allow(KEYS)
     image, disk = _images(table)
     template = Workload(
@@ -132,18 +123,18 @@ def draft(name: str, table: Table, deployment: str) -> Draft:
         log=sections.log(table),
         telemetry=table.read("telemetry", scalars.flag, default=False),
     )
-    template = _as_machine(table, _among_others(table, template, deployment))
-    _refuse_fact_secrets(table, template)
-    _refuse_open_secrets(table, template)
-    return _draft(table, template, image, disk)
+    template = _with_boot_disk(table, _with_service_fields(table, template, deployment))
+    _check_secret_selectors(table, template)
+    _check_secret_variables(table, template)
+    return _make_draft(table, template, image, disk)
 
 
-def _draft(table: Table, template: Workload, image: str, disk: str) -> Draft:
-    """Return a checked workload, with what only its text in the manifest shows."""
+def _make_draft(table: Table, template: Workload, image: str, disk: str) -> Draft:
+    """Wrap a validated workload with its image names, files and line numbers."""
     return Draft(
         image=image,
         disk=disk,
-        template=_regular(table, template),
+        template=_round_trip(table, template),
         files=texts.files(table),
         line=table.place.at("qemu" if disk else "image").line,
         has_default_failover="failover" not in table,
@@ -154,14 +145,14 @@ def _draft(table: Table, template: Workload, image: str, disk: str) -> Draft:
 
 
 def _images(table: Table) -> tuple[str, str]:
-    """Return the name of its image, and that of its disk or ""."""
+    """Return the image name, and the disk image name or ""."""
     if "disk" in table:
-        from edge.manifest import guests  # noqa: PLC0415 - few have any
+        from edge.manifest import guests  # noqa: PLC0415 - rarely needed
 
         return guests.images(table)
     if "qemu" in table:
-        problem = "cannot use `qemu` without `disk`: it runs virtual machines"
-        raise table.error("qemu", f'{problem}; leave it out, or write disk = "…"')
+        problem = "cannot use `qemu` without `disk`: it is only for virtual machines"
+        raise table.error("qemu", f'{problem}; remove it, or write disk = "…"')
     if "image" not in table:
         raise table.place.error('cannot run it without an image: write image = "…"')
     table.read("image", references.reference, None)
@@ -169,22 +160,22 @@ def _images(table: Table) -> tuple[str, str]:
 
 
 def _stop_after(table: Table) -> float:
-    usual = machines.STOP_AFTER if "disk" in table else DEFAULT.stop_after
-    return table.read("stop_after", scalars.duration(*STOP_AFTER), usual)
+    default = machines.STOP_AFTER if "disk" in table else DEFAULT.stop_after
+    return table.read("stop_after", scalars.duration(*STOP_AFTER), default)
 
 
-def _as_machine(table: Table, template: Workload) -> Workload:
-    """Return a workload that boots from a disk, if it names one."""
+def _with_boot_disk(table: Table, template: Workload) -> Workload:
+    """Validate the workload as a virtual machine and mark it, if it has ``disk``."""
     if "disk" not in table:
         return template
-    from edge.manifest import guests  # noqa: PLC0415 - few have any
+    from edge.manifest import guests  # noqa: PLC0415 - rarely needed
 
     guests.check(table, template)
     return msgspec.structs.replace(template, disk=UNRESOLVED)
 
 
-def _among_others(table: Table, template: Workload, deployment: str) -> Workload:
-    """Return a workload that says who may call it, how, and whom it calls."""
+def _with_service_fields(table: Table, template: Workload, deployment: str) -> Workload:
+    """Add the service discovery and network policy fields to a workload."""
     return msgspec.structs.replace(
         template,
         serves=sections.serves(table, template.name),
@@ -198,59 +189,59 @@ def _among_others(table: Table, template: Workload, deployment: str) -> Workload
 
 def _replicas(table: Table) -> int:
     if "every" not in table and isinstance(table.content.get("replicas"), dict):
-        least = scalars.whole(1, REPLICAS_MAX)
-        return table.table("replicas", RANGE).read("min", least, 1)
+        parse_min = scalars.whole(1, REPLICAS_MAX)
+        return table.table("replicas", RANGE).read("min", parse_min, 1)
     if "every" not in table:
         return table.read("replicas", scalars.whole(0, REPLICAS_MAX), 1)
     if "replicas" in table:
-        problem = "cannot have both `every` and `replicas`: one on each device or in"
-        raise table.error("every", f"{problem} each site, or so many in all")
+        problem = "cannot have both `every` and `replicas`: choose one replica per"
+        raise table.error("every", f"{problem} device or site, or a total number")
     return 0
 
 
 def _scale(table: Table) -> Scale | None:
-    """Return how far load may raise the number of replicas, None for not at all."""
+    """Return the autoscaling settings, None for a fixed number of replicas."""
     if not isinstance(table.content.get("replicas"), dict):
         return None
-    inner, least = table.table("replicas", RANGE), _replicas(table)
+    inner, minimum = table.table("replicas", RANGE), _replicas(table)
     if "max" not in inner:
-        raise inner.place.error("cannot tell how many there may be: write max = 4")
-    most = inner.read("max", scalars.whole(1, REPLICAS_MAX), least)
-    if least > most:
-        raise inner.error("min", f"cannot be above `max`: write {most} or less")
+        raise inner.place.error("cannot autoscale without a maximum: write max = 4")
+    maximum = inner.read("max", scalars.whole(1, REPLICAS_MAX), minimum)
+    if minimum > maximum:
+        raise inner.error("min", f"cannot be above `max`: write {maximum} or less")
     for is_refused, why in (
         ("run" in table, "for a job: write a number"),
         (_failover(table) == "strict", 'with failover = "strict": write a number'),
         (
             not sections.resources(table).cpus,
-            "without a limit that it is a share of: write resources = { cpus = 0.5 }",
+            "without a CPU limit: write resources = { cpus = 0.5 }",
         ),
     ):
         if is_refused:
-            raise inner.place.error(f"cannot follow the load {why}")
-    return Scale(max=most, cpu=inner.read("cpu", _percent, CPU_TARGET))
+            raise inner.place.error(f"cannot autoscale {why}")
+    return Scale(max=maximum, cpu=inner.read("cpu", _percent, CPU_TARGET))
 
 
 def _percent(value: object) -> int:
-    found = re.fullmatch(r"([1-9][0-9]?) ?%", str(value))
-    if found is None:
-        raise scalars.wrong(value, 'write a share from "1%" to "99%"')
-    return int(found[1])
+    match = re.fullmatch(r"([1-9][0-9]?) ?%", str(value))
+    if match is None:
+        raise scalars.wrong(value, 'write a percentage from "1%" to "99%"')
+    return int(match[1])
 
 
 def _failover(table: Table) -> Failover:
     if table.read("every", parts.every, "") in {"", slot_kinds.SITE}:
         return table.read("failover", scalars.choice(FAILOVERS), "available")
     if table.read("failover", scalars.choice(FAILOVERS), "none") != "none":
-        problem = "cannot move a workload that runs on `every` device with the label"
+        problem = "cannot fail over a workload that runs on `every` matching device"
         raise table.error("failover", f'{problem}: write failover = "none"')
     return "none"
 
 
 def _rejoin(table: Table) -> Rejoin:
     if "rejoin" in table and _failover(table) == "none":
-        problem = "cannot choose which copy stays of a workload that never moves"
-        advice = 'leave it out, or write failover = "available" or "strict"'
+        problem = "cannot use `rejoin` for a workload that never fails over"
+        advice = 'remove it, or write failover = "available" or "strict"'
         raise table.error("rejoin", f"{problem}: {advice}")
     return table.read("rejoin", scalars.choice(REJOINS), DEFAULT.rejoin)
 
@@ -258,19 +249,19 @@ def _rejoin(table: Table) -> Rejoin:
 def _lease(table: Table) -> float:
     if "lease" in table and _failover(table) != "strict":
         problem = 'cannot hold a lease unless failover = "strict"'
-        raise table.error("lease", f"{problem}: leave it out, or write that")
+        raise table.error("lease", f"{problem}: remove `lease`, or set that mode")
     return table.read("lease", scalars.duration(*LEASE), DEFAULT.lease)
 
 
 def _require(table: Table) -> dict[str, str]:
-    """Return the labels a device must carry, none against the label of ``every``."""
+    """Return the required labels; reject one that contradicts ``every``."""
     labels = _labels(table, "require")
     every = table.read("every", parts.every, "")
     key, has_label, word = every.partition("=")
     if has_label and labels.get(key, word) != word:
         is_list = isinstance(table.content["require"], list)
         place = table.place.at("require", list(labels).index(key) if is_list else key)
-        problem = f"cannot ask for {key}={labels[key]} where every = {shown(every)}"
+        problem = f"cannot require {key}={labels[key]} with every = {shown(every)}"
         raise place.error(f"{problem}: no device has two values of one label")
     return labels
 
@@ -281,7 +272,7 @@ def _labels(table: Table, key: str) -> dict[str, str]:
         pairs = table.items(key, parts.label)
         labels = dict(pairs)
         if len(labels) < len(pairs):
-            raise table.error(key, "cannot ask for two values of one label")
+            raise table.error(key, "cannot use two values of one label")
         return labels
     return dict(_label(name, value, place) for name, value, place in table.pairs(key))
 
@@ -294,19 +285,19 @@ def _label(name: str, value: object, place: Place) -> tuple[str, str]:
 
 
 def _environment(table: Table) -> dict[str, str]:
-    found: dict[str, str] = {}
-    given = GIVEN_TO_RUNS if "run" in table else GIVEN
+    env: dict[str, str] = {}
+    reserved = GIVEN_TO_RUNS if "run" in table else GIVEN
     for name, value, place in table.pairs("env"):
         converted(name, parts.variable, place)
-        if name in given:
-            raise place.error(f"cannot set {name}: its device sets it in each replica")
-        found[name] = converted(value, parts.setting, place)
-    return found
+        if name in reserved:
+            raise place.error(f"cannot set {name}: the device sets it for each replica")
+        env[name] = converted(value, parts.setting, place)
+    return env
 
 
 def _ulimits(table: Table) -> dict[str, Ulimit]:
-    """Return limits: one number, or a table of ``soft`` and ``hard``."""
-    found: dict[str, Ulimit] = {}
+    """Return the ulimits, each written as a number or as ``soft`` and ``hard``."""
+    limits: dict[str, Ulimit] = {}
     for name, value, place in table.pairs("ulimits"):
         converted(name, kernel.ulimit_name, place)
         if isinstance(value, dict):
@@ -317,15 +308,15 @@ def _ulimits(table: Table) -> dict[str, Ulimit]:
         else:
             soft = hard = converted(value, kernel.ulimit, place)
         if kernel.is_above(soft, hard):
-            raise place.error(f"cannot have a soft limit {soft} above the hard {hard}")
-        found[name] = Ulimit(soft=soft, hard=hard)
-    return found
+            raise place.error(f"cannot set soft limit {soft} above hard limit {hard}")
+        limits[name] = Ulimit(soft=soft, hard=hard)
+    return limits
 
 
 def _sysctls(table: Table) -> dict[str, str]:
     if table.content.get("sysctls") and table.content.get("network") == "host":
-        problem = "cannot set the kernel's network for one container of the device's"
-        raise table.error("sysctls", f'{problem}: leave out network = "host"')
+        problem = "cannot set sysctls for a container on the host network"
+        raise table.error("sysctls", f'{problem}: remove network = "host"')
     return {
         converted(name, kernel.sysctl, place): converted(value, kernel.setting, place)
         for name, value, place in table.pairs("sysctls", 32)
@@ -334,64 +325,68 @@ def _sysctls(table: Table) -> dict[str, str]:
 
 def _ports(table: Table) -> tuple[Port, ...]:
     items = table.items("ports", parts.published)
-    found = tuple(port for each in items for port in each)
-    if len(found) > parts.PORTS_MAX:
-        problem = f"cannot publish {len(found)} ports: at most {parts.PORTS_MAX}"
+    published = tuple(port for each in items for port in each)
+    if len(published) > parts.PORTS_MAX:
+        problem = f"cannot publish {len(published)} ports: at most {parts.PORTS_MAX}"
         raise table.error("ports", f'{problem}; with network = "host" all are open')
     network = table.content.get("network", "bridge")
-    http = sections.http(table) if found else 0
-    if network != "bridge" and not all(ports.leads_to(each, http) for each in found):
-        why = "its ports are the device's own" if network == "host" else "it has none"
+    http = sections.http(table) if published else 0
+    if network != "bridge" and not all(
+        ports.leads_to(each, http) for each in published
+    ):
+        why = "all ports are already open" if network == "host" else "there is none"
         advice = f"cannot publish ports with network = {scalars.shown(network)}: {why}"
-        raise table.error("ports", f"{advice}; leave `ports` out")
-    before: tuple[Port, ...] = ()
+        raise table.error("ports", f"{advice}; remove `ports`")
+    earlier: tuple[Port, ...] = ()
     for index, item in enumerate(items):
         for port in item:
-            if any(ports.clash(port, other) for other in before):
+            if any(ports.clash(port, other) for other in earlier):
                 twice = f"port {ports.spelled(port)} of the device twice"
                 problem = f"cannot publish {twice}"
                 raise table.place.at("ports", index).error(problem)
             if ports.leads_to(port, http) and port.host < ports.FUNCTIONS_FROM:
                 problem = f"cannot open port {port.host} of a device for a function"
                 usual = f'"{ports.FUNCTION_USUAL}:{http}"'
-                advice = f"write one from {ports.FUNCTIONS_FROM} on, such as {usual}"
+                advice = f"use {ports.FUNCTIONS_FROM} or higher, such as {usual}"
                 raise table.place.at("ports", index).error(f"{problem}: {advice}")
-        before += item
-    return found
+        earlier += item
+    return published
 
 
-def _refuse_fact_secrets(table: Table, workload: Workload) -> None:
-    """Raise when a device could ask for a secret by what it says of itself."""
+def _check_secret_selectors(table: Table, workload: Workload) -> None:
+    """Raise if a device could obtain a secret through a fact that it reports itself."""
     if not workload.secrets:
         return
     for key, labels in (("every", [workload.every]), ("require", workload.require)):
         for label in labels:
             if label.startswith(FACT_PREFIX):
-                problem = "cannot choose who gets a secret by a fact. label: a device"
-                advice = "says those of itself; use a label you gave it"
+                problem = "cannot select devices for a secret by a fact. label: devices"
+                advice = "report those themselves; use a label that you set"
                 raise table.error(key, f"{problem} {advice}")
 
 
-def _refuse_open_secrets(table: Table, workload: Workload) -> None:
-    """Raise when a variable that holds a secret is set by something else as well."""
+def _check_secret_variables(table: Table, workload: Workload) -> None:
+    """Raise if a secret's variable is also set in ``env`` or by the device."""
     for name, target in workload.secrets.items():
         variable = target.removeprefix(mounts.VARIABLE)
         if variable != target and variable in GIVEN | workload.env.keys():
-            problem = f"cannot keep a secret in {variable}: it has another value"
+            problem = (
+                f"cannot keep a secret in {variable}: that variable is already set"
+            )
             place = table.place.at("secrets", name)
-            raise place.error(f"{problem}; take it out of `env`, or rename it")
+            raise place.error(f"{problem}; remove it from `env`, or rename it")
 
 
-def _regular(table: Table, template: Workload) -> Workload:
-    """Return ``template`` as every reader will see it; raise where one would refuse.
+def _round_trip(table: Table, template: Workload) -> Workload:
+    """Encode and decode the workload, as hub and devices will; raise if invalid.
 
-    The last net: what the fields above let through and a document does not.
+    This catches values that the checks above accept and the document schema does not.
     """
     try:
         body = msgspec.json.encode(template)
         return msgspec.json.decode(body, type=Workload)
     except msgspec.ValidationError as error:
-        # msgspec ends its sentence with the place: " - at `$.ports[0].host`".
+        # msgspec ends its message with the path: " - at `$.ports[0].host`".
         problem, _, at = str(error).partition(" - at `$")
         place = table.place.at(*re.findall(r"[a-z_]+", at))
         raise place.error(f"cannot use this: {problem}") from error

@@ -23,7 +23,7 @@ def test_a_capability_near_another_is_offered() -> None:
 @pytest.mark.parametrize("value", ["ALL", "cap_all"])
 def test_all_capabilities_at_once_are_refused(value: str) -> None:
     """Giving everything back is never what a program needs."""
-    with pytest.raises(ValueError, match="name each capability"):
+    with pytest.raises(ValueError, match="list each capability"):
         kernel.capability(value)
 
 

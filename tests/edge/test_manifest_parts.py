@@ -60,8 +60,8 @@ def test_a_range_is_all_its_ports(text: str, first: object, last: object) -> Non
     ("text", "advice"),
     [
         ("8000-8010:80", "8080:80"),
-        ("8000-8010:80-81", "11 ports can not stand for 2"),
-        ("90-80", "begins with its lowest"),
+        ("8000-8010:80-81", "cannot map 11 ports to 2"),
+        ("90-80", "must start with its lowest"),
         ("10000-20000/udp", 'network = "host"'),
         ("65000-70000", "from 1 to 65535"),
     ],
@@ -181,7 +181,7 @@ def test_a_bare_value_in_the_environment_gets_advice(
 @pytest.mark.parametrize("text", ["A=B", "1A", "", "A B"])
 def test_a_bad_variable_is_refused(text: str) -> None:
     """An = in a name would end it."""
-    assert "a variable is" in refusal(parts.variable, text)
+    assert "use letters, digits and _" in refusal(parts.variable, text)
 
 
 @pytest.mark.parametrize(
@@ -282,10 +282,10 @@ def test_a_port_inside_has_its_range(value: object) -> None:
     ("value", "advice"),
     [
         ("db", 'write "shop/db"'),
-        ("Shop/db", '"Shop" is none'),
-        ("shop/", '"" is none'),
-        ("shop/db/1", '"db/1" is none'),
-        ("shop/my_db", '"my_db" is none'),
+        ("Shop/db", '"Shop" is invalid'),
+        ("shop/", '"" is invalid'),
+        ("shop/db/1", '"db/1" is invalid'),
+        ("shop/my_db", '"my_db" is invalid'),
         ("shop/db.1", "lower-case letters, digits"),
         (5432, "in quotes"),
     ],

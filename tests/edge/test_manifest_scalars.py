@@ -103,7 +103,7 @@ def test_text_has_no_nul() -> None:
 
 def test_text_has_a_longest() -> None:
     """What is longer than a document may carry is refused here."""
-    assert "at most 3" in refusal(lambda value: scalars.text(value, 3), "abcd")
+    assert "the limit is 3" in refusal(lambda value: scalars.text(value, 3), "abcd")
 
 
 def test_a_near_word_is_offered() -> None:
