@@ -1,1 +1,1 @@
-"""Open this to change what a signed rollout allows: waves, windows, order."""
+"""Rollout rules shared by all programs: strategies, waves, windows, update order."""

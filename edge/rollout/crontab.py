@@ -1,7 +1,7 @@
-"""Five fields as in crontab(5): which minutes of which days.
+"""Parses five-field cron expressions, as in crontab(5).
 
-Lists, ranges and steps; numbers only. A day must fit both day fields, or one of them
-where neither begins with ``*``, as cron has it. Sunday is 0 and 7.
+Lists, ranges and steps are supported, with numbers only. As in cron, a day must match
+both day fields, or either one if neither starts with ``*``. Sunday is 0 and 7.
 """
 
 import re
@@ -13,7 +13,7 @@ from typing import NamedTuple
 MINUTES_OF_HOUR = 60
 SUNDAY = 7
 DAYS_MAX = (31, 29, 31, 30, 31, 30, 31, 31, 30, 31, 30, 31)
-"""Days of each month in its longest year."""
+"""The number of days in each month of a leap year."""
 FIELDS = (
     ("minute", 0, 59),
     ("hour", 0, 23),
@@ -26,7 +26,7 @@ _PART = r"(?a)(?:\*|(?P<first>\d{1,2})(?:-(?P<last>\d{1,2}))?)(?:/(?P<step>\d{1,
 
 
 class Crontab(NamedTuple):
-    """The numbers each field allows."""
+    """A parsed cron expression: the values that each field allows."""
 
     times: tuple[int, ...]
     """Minutes since midnight, ascending."""
@@ -35,12 +35,12 @@ class Crontab(NamedTuple):
     weekdays: frozenset[int]
     """1 is Monday, as in ISO 8601."""
     is_either: bool
-    """Whether one of the two day fields is enough."""
+    """Whether a day needs to match only one of the two day fields."""
     is_hourly: bool = False
-    """Whether the hours are a rhythm (``*``, ``*/2``), and not times of the day."""
+    """Whether the hour field is an interval (``*``, ``*/2``), not fixed times."""
 
     def holds(self, day: date) -> bool:
-        """Return whether it opens on this day at all."""
+        """Return whether the expression matches this date."""
         if day.month not in self.months:
             return False
         is_day = day.day in self.days
@@ -49,7 +49,7 @@ class Crontab(NamedTuple):
 
     @property
     def is_never(self) -> bool:
-        """Return whether no year has such a day, as with 30 February."""
+        """Return whether no date can ever match, as with 30 February."""
         if self.is_either:
             return False
         longest = max(DAYS_MAX[month - 1] for month in self.months)
@@ -58,7 +58,7 @@ class Crontab(NamedTuple):
 
 @lru_cache(maxsize=256)
 def read(text: str) -> Crontab:
-    """Return what the five fields mean; raise ValueError with a sentence."""
+    """Parse a cron expression; raise ValueError with a message for the user."""
     words = text.split()
     if len(words) != len(FIELDS):
         names = " ".join(name for name, _, _ in FIELDS)
@@ -86,11 +86,11 @@ def _numbers(word: str, name: str, low: int, high: int) -> Iterator[int]:
     for part in word.split(","):
         match = re.fullmatch(_PART, part)
         if match is None:
-            advice = 'write "*", "5", "1-5", "*/15", "1-30/2" or a list of such'
+            advice = 'write "*", "5", "1-5", "*/15", "1-30/2" or a list of these'
             raise ValueError(f"cannot read the {name} {part!r}: {advice}")
         first, last = _range(match, low, high)
         if not low <= first <= last <= high:
-            problem = f"must rise from {low} to {high} at most"
+            problem = f"must be from {low} to {high}, in ascending order"
             raise ValueError(f"cannot use the {name} {part!r}: {problem}")
         step = int(match["step"] or 1)
         if not step or (match["step"] and first == last):

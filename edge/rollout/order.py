@@ -1,10 +1,9 @@
-"""Start-first or stop-first: whether a new container may run beside the old one.
+"""Update order: whether a new container may start before the old one stops.
 
-Start-first serves without a gap and keeps the old one running until the new one is
-healthy. Two copies must not be in each other's way, so it is stop-first where they
-would share what only one can have. The same on a device and in the operator's plan.
-A blue-green rollout has both for longer, so its new version publishes other host ports:
-`edgectl` sees to that when it signs.
+Start-first has no downtime: the old container runs until the new one is healthy.
+Stop-first is used if both would need an exclusive resource. Devices and `edgectl plan`
+apply the same rule. A blue-green rollout runs both revisions for longer, so the new one
+must publish other host ports; `edgectl` checks that before signing.
 """
 
 from edge.model import Workload
@@ -13,34 +12,34 @@ from edge.rollout.shapes import Order, Rollout
 
 
 def clash(workload: Workload, rollout: Rollout) -> str:
-    """Return why the old container must stop first under these limits, "" if not."""
+    """Return why the old container must stop first in this rollout, or ""."""
     if strategies.of(rollout.strategy).has_two_sets:
         return never_beside(workload, rollout.order)
     return stops_first(workload, rollout.order)
 
 
 def never_beside(workload: Workload, order: Order = "auto") -> str:
-    """Return why two copies cannot run side by side, whatever ports they publish."""
+    """Return why old and new containers cannot run side by side, ports aside, or ""."""
     if workload.failover == "strict":
-        return "strict work never runs twice"
+        return "a strict replica never runs twice"
     if order == "stop-first":
-        return "the manifest says so"
-    return "" if order == "start-first" else _shared(workload)
+        return "the manifest sets stop-first"
+    return "" if order == "start-first" else _shared_resource(workload)
 
 
 def stops_first(workload: Workload, order: Order = "auto") -> str:
-    """Return why the old container must stop first, "" where the new one starts first.
+    """Return why the old container must stop first, or "" for start-first.
 
-    An operator who signed ``start-first`` vouches for volumes and devices, and for a
-    program on the host's network; ports and ``strict`` leave nobody a choice.
+    An explicit ``start-first`` overrides conflicts over volumes, devices and the host
+    network. It cannot override published ports or ``strict`` failover.
     """
-    is_held = workload.network == "bridge" and workload.ports
-    if is_held and workload.failover != "strict":
-        return f"host port {workload.ports[0].host} is held by the one that runs"
+    holds_ports = workload.network == "bridge" and workload.ports
+    if holds_ports and workload.failover != "strict":
+        return f"host port {workload.ports[0].host} is held by the old container"
     return never_beside(workload, order)
 
 
-def _shared(workload: Workload) -> str:
+def _shared_resource(workload: Workload) -> str:
     if workload.network == "host":
         return "both would listen on the host's network"
     written = [each.source for each in workload.volumes if not each.read_only]

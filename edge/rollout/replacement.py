@@ -1,7 +1,7 @@
-"""Says which containers a new version replaces: those that would be made otherwise.
+"""Decides whether a new revision has to recreate a workload's containers.
 
-How many there are, where they may run, how they are probed, how much they may write,
-who reaches them, what they wait for and when a job is due: that shapes no container.
+These settings do not affect the container: replica count, placement, health probes,
+storage quota, network policy, dependencies and job schedule.
 """
 
 import msgspec
@@ -11,37 +11,39 @@ from edge.model import Image, PlatformImage, Resources, Run, Workload
 
 _FIELDS = {each.name: each for each in msgspec.structs.fields(Workload)}
 UNLIMITED: Resources = _FIELDS["resources"].default
-"""The default itself: msgspec leaves out no other that is equal to it, and containers
-are known by what it writes."""
+"""The default object itself. msgspec omits a field only if it is that very object, and
+containers are identified by their encoded spec."""
 ANY_IMAGE = Image(reference="", digest="", platforms=())
 
 
-def is_kept(one: Workload, other: Workload) -> bool:
-    """Return whether every device keeps a container of one workload for the other one.
+def is_kept(old: Workload, new: Workload) -> bool:
+    """Return whether every device can keep its ``old`` container for ``new``.
 
-    The other one's image may be there for more architectures.
+    The new image may support additional architectures.
     """
-    return shape(one) == shape(other) and all(map(_is_in, one.images, other.images))
+    return shape(old) == shape(new) and all(map(_is_covered_by, old.images, new.images))
 
 
-def _is_in(one: Image, other: Image) -> bool:
-    there = {each.architecture: each for each in other.platforms}
-    return all(_is_same(each, there.get(each.architecture)) for each in one.platforms)
+def _is_covered_by(old: Image, new: Image) -> bool:
+    platforms = {each.architecture: each for each in new.platforms}
+    return all(
+        _is_same_image(each, platforms.get(each.architecture)) for each in old.platforms
+    )
 
 
-def _is_same(one: PlatformImage, other: PlatformImage | None) -> bool:
-    """Return whether both are one image: the ID of one may not have been signed."""
-    if other is None:
+def _is_same_image(old: PlatformImage, new: PlatformImage | None) -> bool:
+    """Return whether both are the same image; one may lack a signed image ID."""
+    if new is None:
         return False
-    return one.image_id == other.image_id or one.manifest == other.manifest
+    return old.image_id == new.image_id or old.manifest == new.manifest
 
 
 def shape(workload: Workload) -> tuple[Workload, bool]:
-    """Return what of a workload a container is made from, its image aside.
+    """Return the settings that define a workload's container, except its image.
 
-    That is the workload without what shapes no container, and whether it is strict.
+    The result is the workload with all other fields reset, and whether it is strict.
     """
-    made = msgspec.structs.replace(
+    spec = msgspec.structs.replace(
         workload,
         replicas=0,
         scale=None,
@@ -61,17 +63,17 @@ def shape(workload: Workload) -> tuple[Workload, bool]:
         run=Run() if workload.run else None,
         needs=(),
         hours=None,
-        # What is in them comes into the container that there is.
+        # With `reload`, new file contents go into the existing container.
         files=dict.fromkeys(workload.files, "") if workload.reload else workload.files,
-        resources=_made_with(workload.resources),
+        resources=_creation_limits(workload.resources),
         image=ANY_IMAGE,
         disk=ANY_IMAGE if workload.disk else None,
     )
-    return made, workload.failover == "strict"
+    return spec, workload.failover == "strict"
 
 
-def _made_with(resources: Resources) -> Resources:
-    """Return the limits that a container is made with."""
+def _creation_limits(resources: Resources) -> Resources:
+    """Return the resource limits that are set when a container is created."""
     if not resources.ephemeral_storage:
         return resources
     others = msgspec.structs.replace(resources, ephemeral_storage=0)

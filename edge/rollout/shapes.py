@@ -1,8 +1,8 @@
-"""The signed limits of a rollout: frozen parts of a deployment.
+"""The rollout settings that are signed as part of a deployment.
 
-Everything is resolved: counts and selectors are names, percentages are shares of all
-devices by hash, times are seconds. `edge.manifest.rollout` makes these from what a
-person wrote.
+All values are resolved: counts and selectors are device names, percentages are shares
+of all devices by hash, and times are seconds. `edge.manifest.rollout` parses them from
+the manifest.
 """
 
 from typing import Annotated, Literal
@@ -17,51 +17,51 @@ OnFailure = Literal["rollback", "pause"]
 Order = Literal["auto", "start-first", "stop-first"]
 WHOLE = 10_000
 Share = Annotated[int, Meta(ge=0, le=WHOLE)]
-"""Ten-thousandths: 2,500 is a quarter."""
+"""A fraction in ten-thousandths: 2,500 is 25 %."""
 
 
 class Wave(Value, frozen=True):
-    """Devices that may change together: by name, and by a share of all."""
+    """A group of devices that update together, chosen by name or by a share of all."""
 
     nodes: Annotated[tuple[Name, ...], Meta(max_length=1024)] = ()
     share: Share = 0
-    """Of all devices by hash, those of earlier waves included."""
+    """The share of all devices, chosen by hash, including earlier waves."""
 
 
 class Limit(Value, frozen=True):
-    """So many replicas, or that share of them; one of both is 0."""
+    """A number of replicas or a share of them; the unused field is 0."""
 
     count: Counter = 0
     share: Share = 0
 
 
 class Window(Value, frozen=True):
-    """When a change may begin."""
+    """A maintenance window: the times at which a device may start an update."""
 
     opens: Short
-    """Five fields as in crontab(5)."""
+    """A five-field cron expression, as in crontab(5)."""
     lasts: Seconds
     zone: Short = "UTC"
     """A name of the IANA time zone database."""
     spread: Seconds = 0.0
-    """Seconds over which the devices' starts are spread, each at its own moment."""
+    """Seconds over which the start times of the devices are staggered."""
 
 
 class Rollout(Value, frozen=True):
-    """How a deployment may change what runs."""
+    """A deployment's rollout policy: strategy, waves, limits and failure handling."""
 
     strategy: StrategyName
     waves: Annotated[tuple[Wave, ...], Meta(min_length=1, max_length=32)]
-    """Each holds those before it; the last one is the whole fleet."""
+    """Each wave includes the earlier ones; the last one is the whole fleet."""
     max_unavailable: Limit = Limit(count=1)
     group_by: Literal["", "site"] = ""
-    """``site``: besides, never two replicas of one site at once."""
+    """``site``: in addition, never update two replicas of one site at once."""
     healthy_for: Seconds = 10.0
-    """Seconds a new version must be healthy until it has proved itself."""
+    """Bake time: seconds for which a new revision must stay healthy."""
     progress_deadline: Seconds = 600.0
-    """Seconds in which a device must get there."""
+    """Seconds within which a device must complete the bake time."""
     on_failure: OnFailure = "rollback"
     order: Order = "auto"
     window: Window | None = None
     keep_for: Seconds = 3600.0
-    """Seconds the old set of a blue-green rollout stays after the switch."""
+    """Seconds for which blue-green keeps the old replicas after promotion."""

@@ -1,4 +1,4 @@
-"""The rollout strategies: what each one has and needs. A new one begins here."""
+"""The rollout strategies and their properties. Add a new strategy here."""
 
 from collections.abc import Mapping
 from types import MappingProxyType
@@ -10,14 +10,14 @@ StrategyName = Literal["rolling", "canary", "blue-green", "all-at-once"]
 
 
 class Strategy(Struct, frozen=True, kw_only=True):
-    """What tells one strategy from another."""
+    """The properties that distinguish one rollout strategy from another."""
 
     waves: tuple[str, ...] = ("100%",)
-    """Those of a manifest that names none, in its own spelling."""
+    """The default waves, in manifest syntax."""
     is_limited: bool = True
-    """Whether devices take turns: in waves, by ``max_unavailable`` and ``group_by``."""
+    """Whether waves, ``max_unavailable`` and ``group_by`` limit the update."""
     has_two_sets: bool = False
-    """Whether the old set serves beside the new one until the operator's promote."""
+    """Whether old replicas serve beside the new ones until the operator promotes."""
 
 
 STRATEGIES: Mapping[str, Strategy] = MappingProxyType(
@@ -31,5 +31,5 @@ STRATEGIES: Mapping[str, Strategy] = MappingProxyType(
 
 
 def of(name: str) -> Strategy:
-    """Return what is known of a strategy; a newer hub may speak of one we lack."""
+    """Return a strategy by name; an unknown one (from a newer hub) gets defaults."""
     return STRATEGIES.get(name, Strategy())

@@ -1,8 +1,8 @@
-"""Which wave a device is in, and how many may change at once: the same on every party.
+"""Assigns devices to rollout waves; hub, devices and edgectl get the same result.
 
-A device's *lot* is a number below 10,000 that follows from its name and the
-deployment's, so nobody chooses it and everybody can check it. A wave with a share of
-2,500 holds the devices whose lot is below 2,500, those of earlier waves included.
+A device's *lot* is a hash bucket below 10,000, computed from the device and deployment
+names, so it cannot be chosen and anyone can verify it. A wave with a share of 2,500
+holds the devices whose bucket is below 2,500, including those of earlier waves.
 """
 
 import hashlib
@@ -13,27 +13,27 @@ from edge.rollout.shapes import WHOLE, Limit, Rollout, Wave
 
 
 def lot(deployment: str, node: str) -> int:
-    """Return the device's place in the order of the deployment, 0 to 9,999."""
-    drawn = hashlib.sha256(f"{deployment}\n{node}".encode()).digest()
-    return int.from_bytes(drawn[:8], "big") % WHOLE
+    """Return the device's hash bucket for this deployment, 0 to 9,999."""
+    digest = hashlib.sha256(f"{deployment}\n{node}".encode()).digest()
+    return int.from_bytes(digest[:8], "big") % WHOLE
 
 
 def wave_of(deployment: str, rollout: Rollout, node: str) -> int:
-    """Return the first wave that names the device, or whose share its lot is below.
+    """Return the index of the first wave that includes the device, by name or share.
 
-    Waves are counted from 0. Everybody is in the last one at the latest.
+    Waves are counted from 0. The last wave includes every device.
     """
-    own = lot(deployment, node)
-    held = (
+    bucket = lot(deployment, node)
+    matching = (
         index
         for index, wave in enumerate(rollout.waves)
-        if node in wave.nodes or own < wave.share
+        if node in wave.nodes or bucket < wave.share
     )
-    return next(held, len(rollout.waves) - 1)
+    return next(matching, len(rollout.waves) - 1)
 
 
 def finder(deployment: str, rollout: Rollout) -> Callable[[str], int]:
-    """Return what answers `wave_of` for many devices: it reads the names once."""
+    """Return a faster `wave_of` for many devices, which indexes the names once."""
     last = len(rollout.waves) - 1
     named: dict[str, int] = {}
     for index, wave in enumerate(rollout.waves):
@@ -42,17 +42,17 @@ def finder(deployment: str, rollout: Rollout) -> Callable[[str], int]:
     shares = [(index, wave.share) for index, wave in enumerate(rollout.waves)]
 
     def find(node: str) -> int:
-        own = lot(deployment, node)
-        held = (index for index, share in shares if own < share)
-        return min(named.get(node, last), next(held, last))
+        bucket = lot(deployment, node)
+        matching = (index for index, share in shares if bucket < share)
+        return min(named.get(node, last), next(matching, last))
 
     return find
 
 
 def allowed(limit: Limit, count: int) -> int:
-    """Return how many of ``count`` replicas the limit lets be unavailable.
+    """Return how many of ``count`` replicas may be unavailable at once.
 
-    A share is rounded down, though never to nothing: the change must be able to begin.
+    A share is rounded down, but to at least 1 so that the rollout can start.
     """
     if not limit.share:
         return limit.count
@@ -60,9 +60,9 @@ def allowed(limit: Limit, count: int) -> int:
 
 
 def problem(rollout: Rollout) -> str:
-    """Return why nobody could follow the rollout, a sentence, or "".
+    """Return why the rollout settings are invalid, or "".
 
-    Its window is judged by `edge.rollout.windows.problem`.
+    The window is validated by `edge.rollout.windows.problem`.
     """
     return (
         _wave_problem(rollout.waves)

@@ -1,14 +1,14 @@
-"""When a change may begin: windows that open by a crontab, in a zone of the world.
+"""Maintenance windows: when an update may start, by cron expression and time zone.
 
-Each device begins at a moment of its own within ``spread``, which follows from its
-name, and may begin until the window has been open for ``lasts`` seconds.
+Each device waits a delay within ``spread`` that is derived from its name. It may then
+start until the window has been open for ``lasts`` seconds.
 
-Summer time: a time that the clock skips counts as if it had not been skipped (02:30
-becomes 03:30), so a daily window opens every day; a time that comes twice opens the
-window once, the first time. ``lasts`` and ``spread`` are seconds that really pass.
+Daylight saving time: a skipped time is shifted (02:30 becomes 03:30), so a daily window
+opens every day. A repeated time opens the window only the first time. ``lasts`` and
+``spread`` are elapsed seconds.
 
-The names of zones come from the time zone database of whoever asks. Who does not know
-the zone has the window closed; ``UTC`` is known to all.
+Zone names are looked up in the local time zone database. If the zone is unknown there,
+the window stays closed. ``UTC`` is always known.
 """
 
 from collections.abc import Callable, Iterable
@@ -27,18 +27,18 @@ YEARS_MAX = 41
 
 
 def is_open(window: Window, at: float, node: str) -> bool:
-    """Return whether the device may begin at ``at``, seconds since the epoch."""
+    """Return whether the device may start an update at ``at`` (epoch seconds)."""
     began = began_at(window, at)
     return began is not None and at >= began + own_delay(window, node)
 
 
 def own_delay(window: Window, node: str) -> float:
-    """Return how many seconds after the opening the device may begin."""
+    """Return how many seconds after the window opens this device may start."""
     return window.spread * lot(window.opens, node) / WHOLE
 
 
 def began_at(window: Window, at: float) -> float | None:
-    """Return when the window that is open at ``at`` opened, None when none is."""
+    """Return when the window that is open at ``at`` opened, None if it is closed."""
     zone = zone_of(window.zone)
     if zone is None:
         return None
@@ -53,66 +53,66 @@ def began_at(window: Window, at: float) -> float | None:
 
 
 def opens_next(window: Window, after: float) -> float | None:
-    """Return when it opens next, later than ``after``; None for never."""
+    """Return the first opening time later than ``after``, None for never."""
     return first_after(
         after, window.zone, lambda day: _openings(window.opens, window.zone, day)
     )
 
 
 def first_after(
-    at: float, zone_name: str, moments: Callable[[date], Iterable[float]]
+    at: float, zone_name: str, times_on: Callable[[date], Iterable[float]]
 ) -> float | None:
-    """Return the first of the days' moments that is later than ``at``, None for none.
+    """Return the first scheduled time later than ``at``, None if there is none.
 
-    ``moments`` says which a day has, in order.
+    ``times_on`` returns the scheduled times of one day, in ascending order.
     """
     zone = zone_of(zone_name)
     if zone is None:
         return None
     day = _date(at, zone)
     for _ in range(YEARS_MAX * 366):
-        for moment in moments(day):
-            if moment > at:
-                return moment
+        for time in times_on(day):
+            if time > at:
+                return time
         day += timedelta(days=1)
     return None
 
 
 def is_zone(name: str) -> bool:
-    """Return whether the time zone database at hand has the zone."""
+    """Return whether the local time zone database has the zone."""
     return zone_of(name) is not None
 
 
 def problem(window: Window) -> str:
-    """Return why the window cannot be used here, a sentence, or ""."""
-    if said := malformed(window):
-        return said
+    """Return why the window cannot be used on this machine, or ""."""
+    if reason := malformed(window):
+        return reason
     if not is_zone(window.zone):
-        return f"nobody here knows the zone {window.zone!r}; write one as Europe/Berlin"
+        return f"unknown time zone {window.zone!r}; write one such as Europe/Berlin"
     return ""
 
 
 def malformed(window: Window) -> str:
-    """Return what is wrong with the window wherever it is read, a sentence, or ""."""
+    """Return why the window is invalid on any machine, or ""."""
     try:
-        read = crontab.read(window.opens)
+        schedule = crontab.read(window.opens)
     except ValueError as error:
         return str(error)
-    if read.is_never:
+    if schedule.is_never:
         return f"{window.opens!r} never opens: no year has such a day"
     if not LASTS_MIN <= window.lasts <= LASTS_MAX:
         return f"a window lasts from 60 s to 31 days, not {window.lasts:g} s"
     if window.spread >= window.lasts:
         return (
-            f"spread ({window.spread:g} s) must be shorter than what the window "
-            f"lasts ({window.lasts:g} s), or some devices never begin"
+            f"spread ({window.spread:g} s) must be shorter than the window "
+            f"({window.lasts:g} s), or some devices never start"
         )
     return ""
 
 
 @lru_cache(maxsize=256)
 def _openings(opens: str, zone: str, day: date) -> tuple[float, ...]:
-    """Return the openings of one day, ascending."""
+    """Return the opening times of one day, ascending."""
     schedule, known = crontab.read(opens), zone_of(zone)
     if known is None or not schedule.holds(day):
         return ()
@@ -126,17 +126,17 @@ def _openings(opens: str, zone: str, day: date) -> tuple[float, ...]:
 
 
 def zone_of(name: str) -> tzinfo | None:
-    """Return a zone of the database at hand, None for one that it has not."""
+    """Return a zone from the local time zone database, None if it is unknown."""
     try:
         return UTC if name == "UTC" else _zone(name)
     except (KeyError, ValueError, OSError):
-        # Not there; not a name; a folder of the database.
+        # The zone is missing, the name is invalid, or it names a folder.
         return None
 
 
 @lru_cache(maxsize=64)
 def _zone(name: str) -> tzinfo:
-    """Return a zone; one that is missing is asked for again, it may be installed."""
+    """Load a zone. Failures are not cached, as the zone may be installed later."""
     from zoneinfo import ZoneInfo  # noqa: PLC0415 - few rollouts have a window
 
     return ZoneInfo(name)

@@ -1,4 +1,4 @@
-"""Open this to see the import paths that release b0045ad had for rollouts.
+"""The import paths that release b0045ad had for rollouts.
 
 The code is in `edge.rollout` and `edge.trust.evidence`. This package only re-exports it
 for programs that were written for that release.
