@@ -1,5 +1,6 @@
-"""Open this to change what becomes of a Compose file.
+"""Converts Docker Compose files into manifests.
 
-One rule for everything in it: taken, left out and said, or refused with what to write
-instead. `project.convert` returns the manifest; nothing here touches files.
+Every Compose key is either translated, ignored with a notice, or rejected with advice
+on what to write instead. `project.convert` returns the manifest. Only `loader` does
+I/O.
 """

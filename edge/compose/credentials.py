@@ -1,6 +1,6 @@
 """Heuristics that recognise credentials in variables, files and command lines.
 
-They are wider than `edge.compose.service.passwords.is_secret`, whose variables are
+They are wider than `is_secret` in `service.passwords`, whose variables are
 always sealed. A false positive costs little: the program gets the same value.
 """
 
@@ -9,9 +9,9 @@ import re
 from collections.abc import Iterable
 
 SHORTEST = 6
-"""Characters below which a value may be in any text by chance."""
+"""A shorter value may occur in any text by chance."""
 DISTINCT = 16
-"""Characters from which a value is unlikely to be an ordinary word."""
+"""A value of this length is unlikely to be an ordinary word."""
 WORKING_FOLDERS = frozenset({"PWD", "OLDPWD"})
 _KEYWORD = re.compile(
     r"PASS|PWD|TOKEN|SECRET|CREDENTIAL|(?:KEYS?|PSK|SALT|PEPPER|PW)\d*(?:_|$)"
@@ -52,7 +52,7 @@ _ENV_FILE = re.compile(r"\.env(?:\.|$)")
 
 
 def is_credential(name: str, value: str) -> bool:
-    """Return whether a variable's name says that its value is a credential."""
+    """Return whether a variable's name suggests that its value is a credential."""
     words = _normalized(name)
     if name in WORKING_FOLDERS:
         return False
@@ -60,15 +60,15 @@ def is_credential(name: str, value: str) -> bool:
         return False
     if _SMALL_NUMBER.fullmatch(value):  # TOKEN_TTL=60, but not DB_PASSWORD=123
         return _LAST_KEYWORD.search(words) is not None
-    if _WEAK_KEYWORD.search(words) and len(value) >= SHORTEST:  # not SMTP_AUTH=plain
-        return True
+    if _WEAK_KEYWORD.search(words) and len(value) >= SHORTEST:
+        return True  # but not SMTP_AUTH=plain
     return _KEYWORD.search(words) is not None
 
 
 def is_doubtful(name: str, value: str) -> bool:
-    """Return whether a variable is named like a credential's attribute.
+    """Return whether a variable is named like an attribute of a credential.
 
-    ``AWS_ACCESS_KEY_ID`` is one. A path or a small number leaves no doubt.
+    An example is ``AWS_ACCESS_KEY_ID``. Paths and small numbers never count.
     """
     words = _normalized(name)
     if name in WORKING_FOLDERS or _is_harmless(value) or _SMALL_NUMBER.fullmatch(value):
@@ -79,7 +79,7 @@ def is_doubtful(name: str, value: str) -> bool:
 
 
 def is_credential_file(path: str) -> bool:
-    """Return whether a file's name says that it holds credentials."""
+    """Return whether a file's name suggests that it holds credentials."""
     name = posixpath.basename(path)
     if name == "passwd":  # the list of accounts, which the runtime reads
         return False

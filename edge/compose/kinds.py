@@ -1,6 +1,6 @@
-"""Whether a YAML file is meant as a Compose file, also one that is wrong.
+"""Detects whether a YAML file is meant to be a Compose file, even an invalid one.
 
-Folders in git hold other YAML as well: pipelines, playbooks, settings of programs.
+A git repository also holds other YAML: pipelines, playbooks, program settings.
 """
 
 import posixpath
@@ -13,13 +13,13 @@ from edge.compose.project import TOP
 from edge.errors import ManifestError
 
 USUAL = ("compose", "docker-compose")
-"""What Compose's own files are called, up to their first dot."""
+"""The standard names of Compose files, up to the first dot."""
 _OWN_KEY = re.compile(r"""^[ \t]*["']?(?:services|include)["']?[ \t]*:""", re.MULTILINE)
 _CONTENT = re.compile(r"^[ \t]*(?!---|#)\S", re.MULTILINE)
 
 
 def is_compose(text: str, file: str) -> bool:
-    """Return whether a file is Compose's, or may have been before it was damaged."""
+    """Return whether a file is a Compose file, possibly a damaged one."""
     if posixpath.basename(file).partition(".")[0] in USUAL or not _CONTENT.search(text):
         return True
     try:
@@ -31,8 +31,8 @@ def is_compose(text: str, file: str) -> bool:
     keys = {key for key in root.entries if not key.startswith("x-")}
     if keys <= TOP or keys & {"services", "include"}:
         return True
-    meant = root.entries.get(legible.nearest("services", sorted(keys)))
-    return isinstance(meant, MapNode) and any(map(_is_service, meant.entries.values()))
+    typo = root.entries.get(legible.nearest("services", sorted(keys)))
+    return isinstance(typo, MapNode) and any(map(_is_service, typo.entries.values()))
 
 
 def _is_service(node: YamlNode) -> bool:
@@ -41,10 +41,10 @@ def _is_service(node: YamlNode) -> bool:
 
 
 def included(text: str, file: str) -> tuple[frozenset[str], bool]:
-    """Return the files that one includes, and whether it says more than that."""
+    """Return the files that a Compose file includes, and whether it has more keys."""
     try:
         root = reading.load(text, file)
-    except ManifestError:  # told when it is converted
+    except ManifestError:  # reported when the file is converted
         return frozenset(), True
     entries = root.entries if isinstance(root, MapNode) else {}
     names = (

@@ -1,4 +1,4 @@
-"""Services that build on others, and files that bring others along.
+"""Implements Compose's ``extends`` and ``include``, and its merge rules.
 
 Source: Compose specification, "extends", "Merge" and "Include".
 """
@@ -12,83 +12,85 @@ from edge.compose.document.nodes import ListNode, MapNode, ScalarNode, Spot, Yam
 from edge.compose.service.environment import beside, pairs
 
 Load = Callable[[str, Spot], MapNode]
-"""Returns another Compose file by its name; the spot is where it is asked for."""
+"""Loads another Compose file by name; the cursor locates the reference to it."""
 REPLACED = frozenset({"command", "entrypoint", "test"})
-"""Lists that are one thing, and are not continued."""
+"""Lists that a merge replaces as a whole instead of appending to them."""
 PAIRED = frozenset({"environment", "labels", "annotations", "sysctls", "extra_hosts"})
-"""Tables that may be written as lists of ``name=value``."""
+"""Mappings that may also be written as lists of ``name=value``."""
 MOUNTED = frozenset({"volumes", "devices"})
-"""Lists with one entry for each place in the container."""
+"""Lists whose entries are identified by their path in the container."""
 SECTIONS = ("services", "volumes", "secrets", "configs", "networks")
 FILES_MAX = 50
 
 
 def extended(services: Mapping[str, Spot], name: str, load: Load) -> Spot:
-    """Return a service with everything that it builds on."""
-    return _extended(services, name, load, ())
+    """Return a service merged with all the services that it extends."""
+    return _resolve_extends(services, name, load, ())
 
 
-def _extended(
+def _resolve_extends(
     services: Mapping[str, Spot], name: str, load: Load, trail: tuple[str, ...]
 ) -> Spot:
     at = services[name]
-    asked = at.get("extends")
-    if asked is None or not isinstance(at.node, MapNode):
+    extends = at.get("extends")
+    if extends is None or not isinstance(at.node, MapNode):
         return at
-    base = asked if asked.is_text else asked.get("service")
+    base = extends if extends.is_text else extends.get("service")
     if base is None:
-        raise asked.error("cannot extend a service without its name: write `service`")
-    others, file = services, None if asked.is_text else asked.get("file")
+        raise extends.error("cannot extend a service without its name: write `service`")
+    others, file = services, None if extends.is_text else extends.get("file")
     if file is not None:
-        found = Spot(node=load(beside(file), file)).get("services")
-        others = found.fields() if found is not None else {}
+        section = Spot(node=load(beside(file), file)).get("services")
+        others = section.fields() if section is not None else {}
     if base.text() not in others:
         known = ", ".join(sorted(others)) or "none"
         raise base.error(f"cannot find service {base.text()!r}; known: {known}")
-    mark = f"{others[base.text()].node.file}: {base.text()}"
-    if mark in trail:
-        raise asked.error(f"cannot extend {base.text()}: it extends this one")
-    below = _extended(others, base.text(), load, (*trail, mark))
-    return Spot(node=merged(below.node, at.node), path=at.path)
+    identity = f"{others[base.text()].node.file}: {base.text()}"
+    if identity in trail:
+        raise extends.error(f"cannot extend {base.text()}: it extends this one")
+    parent = _resolve_extends(others, base.text(), load, (*trail, identity))
+    return Spot(node=merged(parent.node, at.node), path=at.path)
 
 
-def merged(base: YamlNode, over: YamlNode, key: str = "") -> YamlNode:
-    """Return ``over`` on top of ``base``, by the rules for ``key``."""
-    if over.tag == "!reset":
-        empty = ScalarNode(text="", is_plain=True, file=over.file, line=over.line)
-        return replace(empty, tag=over.tag)
-    if over.tag == "!override" or key in REPLACED:
-        return over
+def merged(base: YamlNode, override: YamlNode, key: str = "") -> YamlNode:
+    """Return ``override`` merged onto ``base``, by the rules for ``key``."""
+    if override.tag == "!reset":
+        empty = ScalarNode(
+            text="", is_plain=True, file=override.file, line=override.line
+        )
+        return replace(empty, tag=override.tag)
+    if override.tag == "!override" or key in REPLACED:
+        return override
     if key in PAIRED:
-        base, over = _paired(base), _paired(over)
-    if isinstance(base, MapNode) and isinstance(over, MapNode):
+        base, override = _as_mapping(base), _as_mapping(override)
+    if isinstance(base, MapNode) and isinstance(override, MapNode):
         entries = dict(base.entries)
-        for name, node in over.entries.items():
-            known = entries.get(name)
-            entries[name] = node if known is None else merged(known, node, name)
-        return replace(over, entries=entries)
-    if isinstance(base, ListNode) and isinstance(over, ListNode):
-        return replace(over, items=_joined(base.items, over.items, key))
-    return over
+        for name, node in override.entries.items():
+            existing = entries.get(name)
+            entries[name] = node if existing is None else merged(existing, node, name)
+        return replace(override, entries=entries)
+    if isinstance(base, ListNode) and isinstance(override, ListNode):
+        return replace(override, items=_merge_lists(base.items, override.items, key))
+    return override
 
 
-def _paired(node: YamlNode) -> YamlNode:
+def _as_mapping(node: YamlNode) -> YamlNode:
     if not isinstance(node, ListNode):
         return node
-    found = {key: each.node for key, each in pairs(Spot(node=node)).items()}
-    return MapNode(entries=found, file=node.file, line=node.line)
+    entries = {key: each.node for key, each in pairs(Spot(node=node)).items()}
+    return MapNode(entries=entries, file=node.file, line=node.line)
 
 
-def _joined(
-    base: tuple[YamlNode, ...], over: tuple[YamlNode, ...], key: str
+def _merge_lists(
+    base: tuple[YamlNode, ...], override: tuple[YamlNode, ...], key: str
 ) -> tuple[YamlNode, ...]:
-    """Return both lists as one, without what stands in both."""
-    taken = {_mark(each, key) for each in over}
-    return (*(each for each in base if _mark(each, key) not in taken), *over)
+    """Concatenate two lists, dropping base entries that the override repeats."""
+    replaced = {_identity(each, key) for each in override}
+    return (*(each for each in base if _identity(each, key) not in replaced), *override)
 
 
-def _mark(node: YamlNode, key: str) -> object:
-    """Return what two entries of a list have in common when they mean the same."""
+def _identity(node: YamlNode, key: str) -> object:
+    """Return the value by which two list entries count as the same entry."""
     if isinstance(node, ScalarNode):
         parts = node.text.split(":")
         return parts[1] if key in MOUNTED and len(parts) > 1 else node.text
@@ -99,47 +101,47 @@ def _mark(node: YamlNode, key: str) -> object:
 
 
 def included(root: MapNode, load: Load) -> MapNode:
-    """Return a file with what it includes."""
-    return _included(root, load, [])
+    """Return a Compose document merged with the files that it includes."""
+    return _resolve_includes(root, load, [])
 
 
-def _included(root: MapNode, load: Load, trail: list[str]) -> MapNode:
+def _resolve_includes(root: MapNode, load: Load, trail: list[str]) -> MapNode:
     include = Spot(node=root).get("include")
     if include is None:
         return root
     entries = {key: node for key, node in root.entries.items() if key != "include"}
-    for each in include.texts():
-        paths = each if each.is_text else each.get("path")
+    for entry in include.texts():
+        paths = entry if entry.is_text else entry.get("path")
         if paths is None:
-            raise each.error("cannot include a file without its name: write `path`")
+            raise entry.error("cannot include a file without its name: write `path`")
         other: YamlNode | None = None
         for path in paths.texts():
             name = beside(path)
             if name in trail or len(trail) > FILES_MAX:
                 raise path.error(f"cannot include {posixpath.basename(name)} twice")
             trail.append(name)
-            found = _included(load(name, path), load, trail)
-            other = found if other is None else merged(other, found)
+            included_root = _resolve_includes(load(name, path), load, trail)
+            other = included_root if other is None else merged(other, included_root)
         if isinstance(other, MapNode):
-            entries = _beside(entries, other, each)
+            entries = _merge_sections(entries, other, entry)
     return replace(root, entries=entries)
 
 
-def _beside(
+def _merge_sections(
     entries: Mapping[str, YamlNode], other: MapNode, at: Spot
 ) -> dict[str, YamlNode]:
-    """Return a file's entries and those of another; a name means one of them."""
-    found = dict(entries)
+    """Add an included file's sections to ``entries``; reject duplicate services."""
+    result = dict(entries)
     for section in SECTIONS:
-        more, ours = other.entries.get(section), found.get(section)
-        if not isinstance(more, MapNode):
+        theirs, ours = other.entries.get(section), result.get(section)
+        if not isinstance(theirs, MapNode):
             continue
         if not isinstance(ours, MapNode):
-            found[section] = more
+            result[section] = theirs
             continue
-        twice = sorted(ours.entries.keys() & more.entries.keys())
-        if twice and section == "services":
-            problem = f"cannot include a second service {twice[0]!r}"
-            raise at.error(f"{problem}: call one of them otherwise")
-        found[section] = replace(ours, entries={**more.entries, **ours.entries})
-    return found
+        duplicates = sorted(ours.entries.keys() & theirs.entries.keys())
+        if duplicates and section == "services":
+            problem = f"cannot include a second service {duplicates[0]!r}"
+            raise at.error(f"{problem}: rename one of them")
+        result[section] = replace(ours, entries={**theirs.entries, **ours.entries})
+    return result

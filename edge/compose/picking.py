@@ -1,17 +1,17 @@
-"""What a person wants of a Compose file: some of its services, on some device."""
+"""Command-line options that select Compose services and their target device."""
 
 import msgspec
 
 
 class Picked(msgspec.Struct, frozen=True, kw_only=True):
-    """The options of commands that take a Compose file."""
+    """The ``--profile``, ``--without`` and ``--node`` options for a Compose file."""
 
     profiles: frozenset[str] = frozenset()
     without: frozenset[str] = frozenset()
     node: str = ""
-    """The device that all of it is to run on."""
+    """The device to run all services on, "" for any."""
 
 
 ALL = Picked()
 NODE_LABEL = "node"
-"""What a device is labelled with that somebody chose; its value is its name."""
+"""The label that pins workloads to a device; its value is the device's name."""

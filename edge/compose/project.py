@@ -1,4 +1,4 @@
-"""A whole Compose file to a manifest: which services, and what each becomes."""
+"""Converts a whole Compose project: selects its services and translates each."""
 
 import posixpath
 import re
@@ -37,11 +37,11 @@ from edge.compose.shapes import (
 from edge.errors import ManifestError
 from edge.manifest.positions import Path
 
-SERVICES_MAX = 64  # workloads of a manifest
-WALKED_MAX = 10_000  # values of one key that are looked at for variables
+SERVICES_MAX = 64  # the limit on workloads in a manifest
+WALKED_MAX = 10_000  # per key, when searching for references to other services
 EXTRA = "x-edge"
 HEAD = ("image", "replicas", "every", "failover", "require")
-"""What stands first in a workload."""
+"""The keys that are written first in a workload's table."""
 SETTINGS = ".env"
 TOP = frozenset(
     [
@@ -65,73 +65,73 @@ PARTS: tuple[Callable[[ComposeService], Iterator[Outcome]], ...] = (
     limits.translate,
     keys.translate,
 )
-_CALLED = re.compile(r"([A-Za-z0-9][A-Za-z0-9_.-]*):(\d{2,5})(?![\d.:])", re.ASCII)
+_HOST_PORT = re.compile(r"([A-Za-z0-9][A-Za-z0-9_.-]*):(\d{2,5})(?![\d.:])", re.ASCII)
 
 
 class Asked(msgspec.Struct, frozen=True, kw_only=True):
-    """What a person says beside the file."""
+    """The inputs of a conversion other than the Compose file's text."""
 
     file: str
-    """Its name, by which others are found beside it."""
+    """The Compose file's path; other files are resolved relative to it."""
     name: str = ""
-    """For a file without a `name`."""
+    """The deployment name to use if the file has no `name`."""
     environment: Mapping[str, str] = {}
-    """Wins over the file ``.env``."""
+    """The process environment, which overrides the ``.env`` file."""
     picked: Picked = ALL
 
 
 class Converted(msgspec.Struct, frozen=True, kw_only=True):
-    """A manifest, and what a person should know of how it came about."""
+    """The manifest converted from a Compose file, with notices for the user."""
 
     content: dict[str, object]
     places: Mapping[Path, Spot]
-    """Path in the manifest → where that comes from."""
+    """Key path in the manifest → its source in the Compose file."""
     remarks: tuple[str, ...]
     secrets: tuple[SecretSource, ...]
     files: Mapping[str, str]
-    """Texts that have to lie beside the manifest, by their names."""
+    """Inline configs that must be written next to the manifest, by file name."""
 
     def error(self, error: ManifestError) -> ManifestError:
-        """Return an error of the manifest as one of the Compose file."""
-        steps = _steps(error.path)
+        """Return a manifest error with its position changed to the Compose file."""
+        steps = _parse_path(error.path)
         for length in range(len(steps), 0, -1):
-            if (spot := self.places.get(steps[:length])) is not None:
-                return spot.error(error.problem)
+            if (origin := self.places.get(steps[:length])) is not None:
+                return origin.error(error.problem)
         return error
 
 
-def convert(text: str, asked: Asked, beside: Beside) -> Converted:
-    """Return the manifest for a Compose file; raise `ManifestError` for all errors."""
-    folder = posixpath.dirname(asked.file)
-    values = {**_settings(folder, asked, beside), **asked.environment}
+def convert(text: str, request: Asked, files: Beside) -> Converted:
+    """Convert a Compose file; raise one `ManifestError` that lists all errors."""
+    folder = posixpath.dirname(request.file)
+    values = {**_read_env_file(folder, request, files), **request.environment}
 
     def load(name: str, at: Spot) -> MapNode:
         try:
-            return _root(legible.decoded(beside.read(name)), name, values)
+            return _root(legible.decoded(files.read(name)), name, values)
         except (OSError, ValueError) as error:
             why = getattr(error, "strerror", None) or error
             raise at.error(f"cannot read {name}: {why}") from error
 
-    root = merging.included(_root(text, asked.file, values), load)
+    root = merging.included(_root(text, request.file, values), load)
     top = Spot(node=root)
-    services = _chosen(top, asked, load)
+    services = _select_services(top, request, load)
     project = Project(
-        name=_name(top, asked),
+        name=_name(top, request),
         folder=folder,
-        workloads=_workloads(services),
+        workloads=_workload_names(services),
         volumes=_section(top, "volumes"),
         secrets=_section(top, "secrets"),
         configs=_section(top, "configs"),
-        called=_called(services),
+        called=_referenced_ports(services),
         written=storage.written(services),
-        linked=_linked(services),
-        needed=_needed(services),
-        node=asked.picked.node,
-        extra=_extra(top),
+        linked=_link_aliases(services),
+        needed=_awaited_jobs(services),
+        node=request.picked.node,
+        extra=_top_level_extension(top),
         values=values,
-        beside=beside,
+        beside=files,
     )
-    return _converted(project, services)
+    return _convert_services(project, services)
 
 
 def _root(text: str, file: str, values: Mapping[str, str]) -> MapNode:
@@ -139,38 +139,38 @@ def _root(text: str, file: str, values: Mapping[str, str]) -> MapNode:
     if not isinstance(root, MapNode):
         problem = "cannot read this as a Compose file: write `services:` at the top"
         raise ManifestError(problem, file=file, line=root.line)
-    found = variables.fill(root, values)
-    assert isinstance(found, MapNode)  # noqa: S101 - as it was
-    return found
+    interpolated = variables.fill(root, values)
+    assert isinstance(interpolated, MapNode)  # noqa: S101 - interpolation keeps the type
+    return interpolated
 
 
-def _settings(folder: str, asked: Asked, beside: Beside) -> dict[str, str]:
-    """Return the variables of the file ``.env``, where there is one."""
+def _read_env_file(folder: str, request: Asked, files: Beside) -> dict[str, str]:
+    """Return the variables of the ``.env`` file, if there is one."""
     name = posixpath.join(folder, SETTINGS)
     try:
-        text = legible.decoded(beside.read(name))
+        text = legible.decoded(files.read(name))
     except OSError as error:
         if error.errno != EFBIG:  # missing, or a folder such as a Python venv
             return {}
         raise ManifestError(f"cannot read it: {error.strerror}", file=name) from error
     except ValueError as error:
         raise ManifestError(f"cannot read it: {error}", file=name) from error
-    found = variables.read_file(text, name, asked.environment)
-    return {key: value for key, value in found.items() if value is not None}
+    entries = variables.read_file(text, name, request.environment)
+    return {key: value for key, value in entries.items() if value is not None}
 
 
-def _name(top: Spot, asked: Asked) -> str:
-    """Return the deployment's name: the file's, or that of its folder."""
-    said = top.get("name")
-    name = words.name(said.text() if said is not None else asked.name)
+def _name(top: Spot, request: Asked) -> str:
+    """Return the deployment name: the file's `name`, or else the default."""
+    explicit = top.get("name")
+    name = words.name(explicit.text() if explicit is not None else request.name)
     if not name:
         problem = "cannot deploy without a name: write `name: …` at the top"
-        raise ManifestError(f"{problem}, in Latin letters or digits", file=asked.file)
+        raise ManifestError(f"{problem}, in Latin letters or digits", file=request.file)
     return name
 
 
-def _chosen(top: Spot, asked: Asked, load: merging.Load) -> dict[str, Spot]:
-    """Return the services that are wanted, each with all that it builds on."""
+def _select_services(top: Spot, request: Asked, load: merging.Load) -> dict[str, Spot]:
+    """Return the selected services, each with its ``extends`` resolved."""
     fields = top.fields()
     for key, at in fields.items():
         if key not in TOP and not key.startswith("x-"):
@@ -180,39 +180,39 @@ def _chosen(top: Spot, asked: Asked, load: merging.Load) -> dict[str, Spot]:
     section = top.get("services")
     if section is None:
         raise top.error("cannot find a service: write `services:` at the top")
-    found = section.fields(most=reading.MERGED_MAX)
-    unknown = sorted(asked.picked.without - found.keys())
+    declared = section.fields(most=reading.MERGED_MAX)
+    unknown = sorted(request.picked.without - declared.keys())
     if unknown:
-        known = ", ".join(sorted(found))
-        problem = f"cannot leave out {unknown[0]!r}: there is no such service"
-        raise section.error(f"{problem}; there are {known}")
-    wanted = [name for name in found if name not in asked.picked.without]
-    services = {name: merging.extended(found, name, load) for name in wanted}
-    chosen = {name: at for name, at in services.items() if _is_on(at, asked)}
+        known = ", ".join(sorted(declared))
+        problem = f"cannot exclude {unknown[0]!r}: there is no such service"
+        raise section.error(f"{problem}; the services are {known}")
+    wanted = [name for name in declared if name not in request.picked.without]
+    services = {name: merging.extended(declared, name, load) for name in wanted}
+    chosen = {name: at for name, at in services.items() if _is_enabled(at, request)}
     if not chosen:
-        raise section.error("cannot run no service at all: choose some by --profile")
+        raise section.error("cannot deploy without a service: enable one by --profile")
     if len(chosen) > SERVICES_MAX:
         problem = f"cannot run {len(chosen)} services in one deployment"
         raise section.error(f"{problem}: at most {SERVICES_MAX}")
     return chosen
 
 
-def _is_on(at: Spot, asked: Asked) -> bool:
-    """Return whether a service is wanted by its profiles."""
+def _is_enabled(at: Spot, request: Asked) -> bool:
+    """Return whether the active profiles enable a service."""
     profiles = at.get("profiles")
     if profiles is None:
         return True
-    return bool(asked.picked.profiles & {each.text() for each in profiles.texts()})
+    return bool(request.picked.profiles & {each.text() for each in profiles.texts()})
 
 
-def _workloads(services: Mapping[str, Spot]) -> dict[str, str]:
-    found: dict[str, str] = {}
+def _workload_names(services: Mapping[str, Spot]) -> dict[str, str]:
+    names: dict[str, str] = {}
     for name, at in services.items():
         workload = words.name(name)
-        if not workload or workload in found.values():
-            raise at.error(f"cannot call a workload {workload!r}: rename this service")
-        found[name] = workload
-    return found
+        if not workload or workload in names.values():
+            raise at.error(f"cannot name a workload {workload!r}: rename this service")
+        names[name] = workload
+    return names
 
 
 def _section(top: Spot, key: str) -> dict[str, Spot]:
@@ -228,74 +228,76 @@ def _texts(services: Mapping[str, Spot], wanted: Iterable[str]) -> Iterator[str]
                 yield from (node.text for node in nodes if isinstance(node, ScalarNode))
 
 
-def _called(services: Mapping[str, Spot]) -> dict[str, frozenset[int]]:
-    """Return names and ports that services call, as far as the file says so."""
-    found: dict[str, set[int]] = {}
+def _referenced_ports(services: Mapping[str, Spot]) -> dict[str, frozenset[int]]:
+    """Return the ``host:port`` references in environments and commands, by host."""
+    referenced: dict[str, set[int]] = {}
     for text in _texts(services, ("environment", "command", "entrypoint")):
-        for name, port in _CALLED.findall(text):
+        for name, port in _HOST_PORT.findall(text):
             if 1 <= int(port) < 2**16:
-                found.setdefault(name, set()).add(int(port))
-    return {name: frozenset(ports) for name, ports in found.items()}
+                referenced.setdefault(name, set()).add(int(port))
+    return {name: frozenset(ports) for name, ports in referenced.items()}
 
 
-def _linked(services: Mapping[str, Spot]) -> dict[str, dict[str, Spot]]:
-    found: dict[str, dict[str, Spot]] = {}
+def _link_aliases(services: Mapping[str, Spot]) -> dict[str, dict[str, Spot]]:
+    aliases: dict[str, dict[str, Spot]] = {}
     for at in services.values():
         links = at.get("links")
-        for each in links.items() if links is not None else ():
-            name, _, alias = each.text().partition(":")
+        for link in links.items() if links is not None else ():
+            name, _, alias = link.text().partition(":")
             if alias:
-                found.setdefault(name, {})[alias] = each
-    return found
+                aliases.setdefault(name, {})[alias] = link
+    return aliases
 
 
-def _needed(services: Mapping[str, Spot]) -> frozenset[str]:
-    """Return the services that others wait for until they have ended."""
-    found = set()
+def _awaited_jobs(services: Mapping[str, Spot]) -> frozenset[str]:
+    """Return the services whose successful completion other services wait for."""
+    names = set()
     for at in services.values():
         needs = at.get("depends_on")
-        for name, each in needs.fields().items() if needs and needs.is_map else ():
-            condition = each.get("condition") if each.is_map else None
+        for name, need in needs.fields().items() if needs and needs.is_map else ():
+            condition = need.get("condition") if need.is_map else None
             if condition and condition.text() == "service_completed_successfully":
-                found.add(name)
-    return frozenset(found)
+                names.add(name)
+    return frozenset(names)
 
 
-def _converted(project: Project, services: Mapping[str, Spot]) -> Converted:
-    """Translate every service; all that is wrong is told at once."""
-    wrong = list(telling.lacking(services))
+def _convert_services(project: Project, services: Mapping[str, Spot]) -> Converted:
+    """Translate every service; report all errors at once."""
+    problems = list(telling.lacking(services))
     outcomes: dict[str, list[Outcome]] = {}
     for name, at in services.items():
-        outcomes[project.workloads[name]], errors = _translated(name, at, project)
-        wrong += errors
+        outcomes[project.workloads[name]], errors = _translate(name, at, project)
+        problems += errors
     outcomes = sealing.seal(passwords.told_apart(outcomes), project)
-    every = [(name, each) for name, found in outcomes.items() for each in found]
-    secrets = [each for _, each in every if isinstance(each, SecretSource)]
-    every += ((project.workloads[name], e) for name, e in storage.nested(services))
-    wrong += telling.confused(each for _, each in every if isinstance(each, Volumes))
-    if wrong:
-        raise telling.all_of(wrong)
+    tagged = [(name, item) for name, own in outcomes.items() for item in own]
+    secrets = [item for _, item in tagged if isinstance(item, SecretSource)]
+    tagged += ((project.workloads[name], e) for name, e in storage.nested(services))
+    problems += telling.confused(
+        item for _, item in tagged if isinstance(item, Volumes)
+    )
+    if problems:
+        raise telling.all_of(problems)
     tables: dict[str, dict[str, object]] = {}
     places: dict[Path, Spot] = {}
-    for at, (workload, found) in zip(services.values(), outcomes.items(), strict=True):
-        table, origins = assembled(each for each in found if isinstance(each, Taken))
+    for at, (workload, own) in zip(services.values(), outcomes.items(), strict=True):
+        table, origins = assembled(item for item in own if isinstance(item, Taken))
         tables[workload] = {key: table[key] for key in (*HEAD, *table) if key in table}
         places[("workload", workload)] = at
         places |= {("workload", workload, *path): e for path, e in origins.items()}
     head: dict[str, object] = {"name": project.name}
     if len(tables) > 1:  # they share folders, and wait for each other
-        head["together"] = len({_spread(each) for each in tables.values()}) == 1
+        head["together"] = len({_colocation_key(item) for item in tables.values()}) == 1
     head |= project.extra
-    for each in tables.values() if not head.get("together") else ():
-        each.pop("needs", None)
+    for item in tables.values() if not head.get("together") else ():
+        item.pop("needs", None)
     is_apart = len(tables) > 1 and not head["together"]
     apart = (telling.APART,) if is_apart and "together" not in project.extra else ()
     return Converted(
         content={**head, "workload": tables},
         places=places,
-        remarks=(*telling.remarks(every), *apart, *telling.unheeded(project.values)),
+        remarks=(*telling.remarks(tagged), *apart, *telling.unheeded(project.values)),
         secrets=tuple(secrets),
-        files=_inline_files([each for _, each in every]),
+        files=_inline_files([item for _, item in tagged]),
     )
 
 
@@ -306,48 +308,48 @@ def _inline_files(outcomes: Sequence[Outcome]) -> dict[str, str]:
     return {each.name: each.text for each in inline if each.name in used}
 
 
-def _translated(
+def _translate(
     name: str, at: Spot, project: Project
 ) -> tuple[list[Outcome], list[ManifestError]]:
-    """Return what becomes of one service, and all that is wrong with it."""
+    """Return the outcomes and the errors of translating one service."""
     fields = {key: each for key, each in at.fields().items() if not each.is_empty}
     service = ComposeService(name=name, at=at, fields=fields, project=project)
-    found: list[Outcome] = []
-    wrong = []
-    for part in (*PARTS, extra):
+    outcomes: list[Outcome] = []
+    errors = []
+    for translator in (*PARTS, extra):
         try:
-            found += part(service)
+            outcomes += translator(service)
         except ManifestError as error:
-            wrong.append(error)
-    return found, wrong
+            errors.append(error)
+    return outcomes, errors
 
 
-def _extra(top: Spot) -> dict[str, object]:
-    """Return what the file says of the whole manifest under ``x-edge``."""
+def _top_level_extension(top: Spot) -> dict[str, object]:
+    """Return the manifest fields in the top-level ``x-edge``."""
     at = top.get(EXTRA)
     return {} if at is None else {k: e.plain() for k, e in at.fields().items()}
 
 
-def _spread(table: Mapping[str, object]) -> str:
-    """Return what workloads on one device have in common."""
+def _colocation_key(table: Mapping[str, object]) -> str:
+    """Return the settings that must be equal for workloads to be co-located."""
     return repr([table.get(key) for key in ("replicas", "every", "failover", "rejoin")])
 
 
 def extra(service: ComposeService) -> Iterator[Outcome]:
-    """Yield the fields of a manifest that stand under ``x-edge``."""
+    """Yield a service's default placement, and the manifest fields in ``x-edge``."""
     yield Taken(("failover",), "none", service.at)
     if service.project.node:
         yield Taken(("require", NODE_LABEL), service.project.node, service.at)
     at = service.fields.get(EXTRA)
-    for key, each in at.fields().items() if at is not None else ():
-        if each.is_map:
-            for name, inside in each.fields().items():
-                yield Taken((key, name), inside.plain(), inside)
+    for key, value in at.fields().items() if at is not None else ():
+        if value.is_map:
+            for name, nested in value.fields().items():
+                yield Taken((key, name), nested.plain(), nested)
         else:
-            yield Taken((key,), each.plain(), each)
+            yield Taken((key,), value.plain(), value)
 
 
-def _steps(path: str) -> Path:
-    """Return the steps of a path as errors show it."""
-    found = re.findall(r'\[(\d+)\]|"((?:\\.|[^"\\])*)"|([A-Za-z0-9_-]+)', path)
-    return tuple(int(at) if at else quoted or key for at, quoted, key in found)
+def _parse_path(path: str) -> Path:
+    """Split the dotted key path of an error into its components."""
+    matches = re.findall(r'\[(\d+)\]|"((?:\\.|[^"\\])*)"|([A-Za-z0-9_-]+)', path)
+    return tuple(int(at) if at else quoted or key for at, quoted, key in matches)

@@ -1,9 +1,9 @@
-"""Turn variables and mounted files that hold credentials into secrets.
+"""Turns variables and mounted files that hold credentials into sealed secrets.
 
-This runs after the translation, and never refuses a file: whatever cannot be a secret
-without changing what the program sees stays in the manifest, with a warning. The
-secrets made here are optional: `edge.ctl.deploy.plaintext` takes them back for devices
-that cannot handle them.
+This runs after translation and never rejects a file. A value that cannot become a
+secret without changing what the program sees stays in the manifest, with a warning.
+These secrets are optional: `edge.ctl.deploy.plaintext` reverts them for devices that
+cannot handle them.
 """
 
 import posixpath
@@ -36,7 +36,7 @@ from edge.secret_files import READABLE_PREFIX
 COMMANDS = frozenset({"command", "entrypoint", "health"})
 SECRETS_MAX = 64  # `edge.model.Workload.secrets`
 STEM_MAX = 58
-"""Characters of a secret's name, which leaves room for a number after it."""
+"""The maximum length of a secret's name, leaving room for a numeric suffix."""
 VISIBLE = "readable by every operator and in the hub's backups"
 
 
@@ -47,9 +47,9 @@ class Entry(msgspec.Struct, frozen=True, kw_only=True):
     taken: Taken
     text: str
     file: str = ""
-    """The file beside the Compose file that ``text`` was read from."""
+    """The local file that ``text`` was read from, if any."""
     origin: Spot
-    """Where ``text`` is written."""
+    """The position of ``text`` in the Compose file."""
 
     @property
     def is_file(self) -> bool:
@@ -65,7 +65,7 @@ class Entry(msgspec.Struct, frozen=True, kw_only=True):
 def seal(
     outcomes: Mapping[str, Sequence[Outcome]], project: Project
 ) -> dict[str, list[Outcome]]:
-    """Return the outcomes of each workload with its credentials as secrets."""
+    """Return each workload's outcomes with its credentials turned into secrets."""
     result = {name: list(each) for name, each in outcomes.items()}
     entries = [e for name, own in result.items() for e in _entries(name, own, project)]
     known = _secret_values(outcomes, entries, project)
@@ -76,7 +76,7 @@ def seal(
         if isinstance(each, Taken) and each.path[:-1] == ("secrets",)
     }
     # An invalid workload is reported as written: it could not fall back to plain text.
-    valid = {name for name, own in result.items() if not _refusal(name, own, project)}
+    valid = {name for name, own in result.items() if not _rejection(name, own, project)}
     for entry in (each for each in entries if each.workload in valid):
         own = result[entry.workload]
         if _holds_credential(entry, known, project):
@@ -94,7 +94,7 @@ def seal(
 def _entries(
     workload: str, outcomes: Sequence[Outcome], project: Project
 ) -> Iterator[Entry]:
-    """Yield the variables and files of a workload; of two at one path, the later."""
+    """Yield a workload's variables and files; at one path, the last one wins."""
     inline = {each.name: each for each in outcomes if isinstance(each, Written)}
     latest = {each.path: each for each in outcomes if isinstance(each, Taken)}
     for path, taken in latest.items():
@@ -114,7 +114,7 @@ def _entries(
 
 
 def _read_text(file: str, project: Project) -> str:
-    """Return a file's text, or "" for one that is refused later, with its reason."""
+    """Return a file's text, or "" if it is invalid; a later step reports why."""
     with suppress(OSError, UnicodeDecodeError):
         content = project.beside.read(file)
         if len(content) <= FILE_MAX and b"\0" not in content:
@@ -149,15 +149,15 @@ def _holds_credential(entry: Entry, known: Mapping[str, str], project: Project) 
         is_named = any(map(credentials.is_credential_file, (entry.key, entry.file)))
     else:
         is_named = credentials.is_credential(entry.key, entry.text)
-    return is_named or _reveals(entry.text, entry.origin, known, project)
+    return is_named or _contains_secret(entry.text, entry.origin, known, project)
 
 
-def _reveals(
+def _contains_secret(
     text: str, origin: Spot, known: Mapping[str, str], project: Project
 ) -> bool:
-    """Return whether a text has a credential in it, by its form or by its source."""
-    spots = origin.walk(ENTRIES_MAX)  # a command line may be a list
-    for name in (name for spot in spots for name in environment.interpolated(spot)):
+    """Return whether a text holds a credential, by its form or a source variable."""
+    nodes = origin.walk(ENTRIES_MAX)  # a command line may be a list
+    for name in (name for spot in nodes for name in environment.interpolated(spot)):
         value = project.values.get(name, "")
         is_secret = value in known or credentials.is_credential(name, value)
         if is_secret and value in text:
@@ -184,7 +184,7 @@ def _seal_or_warn(
 ) -> list[Outcome]:
     """Return a workload's outcomes with the entry as a secret, or with a warning."""
     at, target = entry.taken.at, entry.key if entry.is_file else f"${entry.key}"
-    kept = [
+    others = [
         each
         for each in outcomes
         if not (isinstance(each, Taken) and each.path == entry.taken.path)
@@ -192,8 +192,8 @@ def _seal_or_warn(
     source = SecretSource(name=name, text=entry.text, at=at, is_optional=True)
     if entry.file:
         source = msgspec.structs.replace(source, file=entry.file, text="")
-    sealed = [*kept, Taken(("secrets", name), target, at), source]
-    obstacle = _obstacle(entry, outcomes) or _refusal(entry.workload, sealed, project)
+    sealed = [*others, Taken(("secrets", name), target, at), source]
+    obstacle = _obstacle(entry, outcomes) or _rejection(entry.workload, sealed, project)
     if not obstacle:
         return sealed
     warning = f"warning: {entry.key} looks secret but stays {VISIBLE}: {obstacle}"
@@ -218,8 +218,8 @@ def _obstacle(entry: Entry, outcomes: Sequence[Outcome]) -> str:
     return ""
 
 
-def _refusal(workload: str, outcomes: Sequence[Outcome], project: Project) -> str:
-    """Return why the manifest parser refuses a workload, or ""."""
+def _rejection(workload: str, outcomes: Sequence[Outcome], project: Project) -> str:
+    """Return why the manifest parser rejects a workload, or ""."""
     table, _ = assembled(each for each in outcomes if isinstance(each, Taken))
     place = Place(source=Source(text=""))
     try:
@@ -244,13 +244,13 @@ def _command_warnings(
             for value, name in known.items()
             if len(value) >= credentials.SHORTEST and value in line
         ]
-        if names or _reveals(line, parts[0].at, known, project):
+        if names or _contains_secret(line, parts[0].at, known, project):
             shown = few(names) or "a credential"
-            advice = "have a shell in the container read the variable, $$NAME"
-            problem = f"its {field} shows {shown} to the whole fleet"
+            advice = "let a shell in the container read the variable as $$NAME"
+            problem = f"warning: its {field} shows {shown} to the whole fleet"
             yield Remark(f"{problem}; {advice}", parts[0].at)
 
 
 def _command_line(value: object) -> str:
-    """Return one argument as it is, and a list under ``x-edge`` as one line."""
+    """Return a single argument unchanged, and a list from ``x-edge`` as one line."""
     return " ".join(map(str, value)) if isinstance(value, list) else str(value)

@@ -1,6 +1,7 @@
-"""What a translation is made of: the file around a service, and what became of it.
+"""Data types of the Compose conversion: its inputs and the translation outcomes.
 
-Each part of a service becomes `Taken`, `Left` or `Remark`; what is refused is raised.
+Each key of a service yields a `ManifestField`, an `IgnoredKey` or a `ComposeNotice`.
+Unsupported keys raise an error.
 """
 
 import posixpath
@@ -13,25 +14,25 @@ from edge.compose.document.nodes import Spot
 from edge.manifest.positions import Path
 
 NEXT = -1
-"""Stands for the next item of a list in `Taken.path`."""
+"""As the last step of `ManifestField.path`: append the value to a list."""
 
 
 class Beside(Protocol):
-    """Reads files by their names, which begin as that of the Compose file does."""
+    """Reads the files of a Compose project; paths include the Compose file's folder."""
 
     def read(self, name: str) -> bytes:
         """Return a whole file; raise `OSError`, with `EFBIG` if it is too large."""
 
     def sizes(self, name: str) -> Mapping[str, int] | None:
-        """Return the files in a folder, at any depth, with their sizes.
+        """Return the size of every file in a folder, recursively.
 
-        A file is ``{"": size}``, and what is not there is None. Raises `OSError`,
-        and `PermissionError` for what is outside of the Compose file's folder.
+        For a file the result is ``{"": size}``, and for a missing path None. Raises
+        `OSError`, or `PermissionError` for a path outside the Compose file's folder.
         """
 
 
 class Taken(msgspec.Struct, frozen=True):
-    """One value of a workload, and where it comes from."""
+    """One translated workload value, with its source in the Compose file."""
 
     path: Path
     value: object
@@ -39,7 +40,7 @@ class Taken(msgspec.Struct, frozen=True):
 
 
 class Left(msgspec.Struct, frozen=True):
-    """What is not taken, and does no harm."""
+    """A Compose key that is safe to ignore, with an optional reason."""
 
     key: str
     at: Spot
@@ -47,33 +48,33 @@ class Left(msgspec.Struct, frozen=True):
 
 
 class Remark(msgspec.Struct, frozen=True):
-    """What is otherwise than a reader of the Compose file expects."""
+    """A notice that the deployment will behave differently than under Compose."""
 
     text: str
     at: Spot
 
 
 class SecretSource(msgspec.Struct, frozen=True, kw_only=True):
-    """A secret that the Compose file gives a value."""
+    """A secret whose value comes from the Compose project, as a file or as text."""
 
     name: str
     file: str = ""
-    """Beside the Compose file."""
+    """A path relative to the Compose file."""
     text: str = ""
     at: Spot
     is_optional: bool = False
-    """Whether it may be signed in plain text where a device cannot take it sealed."""
+    """Whether it may be signed in plain text if a device cannot accept it sealed."""
 
 
 class Written(msgspec.Struct, frozen=True):
-    """A file that the Compose file has in itself, and the manifest beside it."""
+    """A config with inline ``content``, which becomes a file next to the manifest."""
 
     name: str
     text: str
 
 
 class Volumes(msgspec.Struct, frozen=True):
-    """A volume's name, and what the Compose file calls it: one of each."""
+    """Maps a Compose volume or folder to a volume name; names must be unique."""
 
     name: str
     source: str
@@ -84,78 +85,84 @@ Outcome = Taken | Left | Remark | SecretSource | Written | Volumes
 
 
 class Project(msgspec.Struct, frozen=True, kw_only=True):
-    """The file that services are in."""
+    """The project-wide context that is needed to translate a service."""
 
     name: str
     folder: str
-    """Of the first Compose file; a manifest names files from there."""
+    """The folder of the main Compose file; manifest paths are relative to it."""
     workloads: Mapping[str, str]
-    """Name of a service that is taken → that of its workload."""
+    """Name of each selected service → name of its workload."""
     volumes: Mapping[str, Spot]
     secrets: Mapping[str, Spot]
     configs: Mapping[str, Spot]
     called: Mapping[str, frozenset[int]]
-    """Name → ports at which texts of the file call it."""
+    """Host name → ports that environments and commands refer to as ``host:port``."""
     written: frozenset[str]
-    """Folders beside the file that a service writes to."""
+    """Local folders that some service mounts writable."""
     linked: Mapping[str, Mapping[str, Spot]]
-    """Service → names that the `links` of others give it."""
+    """Service → aliases that other services give it in `links`."""
     needed: frozenset[str]
-    """Services that have to end before another one begins."""
+    """Services that must complete before another one starts."""
     extra: Mapping[str, object]
-    """Fields of the manifest itself."""
+    """Top-level manifest fields from ``x-edge``."""
     node: str
-    """The device that a person chose, "" for any."""
+    """The device chosen with ``--node``, "" for any."""
     values: Mapping[str, str]
-    """What variables stand for."""
+    """The values available for interpolation."""
     beside: Beside
 
     def relative(self, name: str) -> str:
-        """Return a file's name as a manifest in the same folder has it."""
+        """Return a path relative to the main Compose file's folder."""
         return posixpath.relpath(name, self.folder or ".")
 
 
 class ComposeService(msgspec.Struct, frozen=True, kw_only=True):
-    """One service, and the file around it."""
+    """One Compose service and the project that it belongs to."""
 
     name: str
     at: Spot
     fields: Mapping[str, Spot]
-    """Without those that say nothing."""
+    """The service's keys, without the empty ones."""
     project: Project
 
     @property
     def workload(self) -> str:
-        """Return what the workload is called."""
+        """Return the name of the workload that the service becomes."""
         return self.project.workloads[self.name]
+
+    def list_field(self, key: str) -> tuple[Spot, ...]:
+        """Return the items of a key that holds a list or one scalar, () if absent."""
+        return self.fields[key].texts() if key in self.fields else ()
 
 
 def assembled(parts: Iterable[Taken]) -> tuple[dict[str, object], dict[Path, Spot]]:
-    """Return the table that parts make up, and where each of its values comes from.
+    """Return the workload table made of ``parts``, and the source of each value.
 
-    A later value replaces an earlier one at its path.
+    A later value replaces an earlier one at the same path.
     """
     table: dict[str, object] = {}
-    places: dict[Path, Spot] = {}
+    origins: dict[Path, Spot] = {}
     for part in parts:
-        inside: dict[str, object] = table
+        root: dict[str, object] = table
         *steps, last = part.path
         if last == NEXT:
-            found = _inside(inside, steps[:-1]).setdefault(str(steps[-1]), [])
-            assert isinstance(found, list)  # noqa: S101 - each key has one shape
-            places[(*steps, len(found))] = part.at
-            found.append(part.value)
+            items = _subtable(root, steps[:-1]).setdefault(str(steps[-1]), [])
+            assert isinstance(items, list)  # noqa: S101 - each key has one shape
+            origins[(*steps, len(items))] = part.at
+            items.append(part.value)
         else:
-            _inside(inside, steps)[str(last)] = part.value
-            places[part.path] = part.at
-        places.setdefault(part.path[:1], part.at)
-    return table, places
+            _subtable(root, steps)[str(last)] = part.value
+            origins[part.path] = part.at
+        origins.setdefault(part.path[:1], part.at)
+    return table, origins
 
 
-def _inside(table: dict[str, object], steps: Iterable[str | int]) -> dict[str, object]:
+def _subtable(
+    table: dict[str, object], steps: Iterable[str | int]
+) -> dict[str, object]:
     for step in steps:
-        found = table.get(str(step))
-        if not isinstance(found, dict):  # `replicas` is a number, or a range
-            found = table[str(step)] = {}
-        table = found
+        child = table.get(str(step))
+        if not isinstance(child, dict):  # `replicas` is a number, or a range
+            child = table[str(step)] = {}
+        table = child
     return table

@@ -1,4 +1,4 @@
-"""What a person is told of a Compose file: what is wrong, and what was left out."""
+"""Formats the errors and notices of a Compose conversion for the user."""
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 
@@ -9,77 +9,84 @@ from edge.compose.shapes import Left, Outcome, Remark, Volumes
 from edge.errors import ManifestError
 
 SHOWN = 10
-"""Errors that are told at once."""
 WALKED_MAX = 10_000
 APART = (
-    "its services differ in replicas or failover, so they are not kept together:"
-    " depends_on is left out, and on several devices they share no volume;"
-    " `x-edge: { together: true }` at the top keeps them on one"
+    "the services differ in replicas or failover, so they may run on different"
+    " devices: depends_on is ignored and volumes are not shared between devices;"
+    " add `x-edge: { together: true }` at the top to keep them on one device"
 )
 UNHEEDED = {
-    "COMPOSE_FILE": "name further files under `include`",
+    "COMPOSE_FILE": "list further files under `include`",
     "COMPOSE_PROFILES": "choose them with --profile",
     "COMPOSE_PROJECT_NAME": "write `name: …` at the top",
 }
-"""Variables by which Compose itself is set."""
+"""Variables that configure Compose itself, each with its replacement here."""
 
 
 def lacking(services: Mapping[str, Spot]) -> Iterator[ManifestError]:
-    """Yield an error for each variable without a value, where it is first needed."""
-    told: set[str] = set()
+    """Yield an error for each unset variable, located at its first use."""
+    seen: set[str] = set()
     for at in services.values():
-        for key, each in at.fields().items() if at.is_map else ():
+        for key, field in at.fields().items() if at.is_map else ():
             if key in keys.LEFT or key in keys.PROFILED:
                 continue
-            for spot in each.walk(WALKED_MAX):
-                lacks = spot.node.lacks if isinstance(spot.node, ScalarNode) else ()
-                yield from (_lack(spot, e) for e in lacks if e.name not in told)
-                told |= {lack.name for lack in lacks}
+            for node in field.walk(WALKED_MAX):
+                unset = node.node.lacks if isinstance(node.node, ScalarNode) else ()
+                yield from (_unset_error(node, e) for e in unset if e.name not in seen)
+                seen |= {lack.name for lack in unset}
 
 
-def _lack(at: Spot, lack: Lack) -> ManifestError:
-    said = f" ({lack.problem})" if lack.problem else ""
-    advice = f"write {lack.name}=… into the file .env beside it"
-    return at.error(f"cannot fill in {lack.name}{said}: {advice}")
+def _unset_error(at: Spot, variable: Lack) -> ManifestError:
+    message = f" ({variable.problem})" if variable.problem else ""
+    advice = f"add {variable.name}=… to the .env file next to the Compose file"
+    return at.error(f"variable {variable.name} is not set{message}: {advice}")
 
 
 def confused(volumes: Iterable[Volumes]) -> Iterator[ManifestError]:
-    """Yield an error where one name would stand for two volumes."""
+    """Yield an error for each pair of volumes that map to the same name."""
     first: dict[str, str] = {}
-    for each in volumes:
-        if first.setdefault(each.name, each.source) != each.source:
-            both = f"{first[each.name]} and {each.source}"
-            yield each.at.error(f"cannot tell {both} apart: rename one of them")
+    for volume in volumes:
+        if first.setdefault(volume.name, volume.source) != volume.source:
+            both = f"{first[volume.name]} and {volume.source}"
+            yield volume.at.error(f"{both} get the same volume name: rename one")
 
 
-def all_of(wrong: Sequence[ManifestError]) -> ManifestError:
-    """Return one error that says all."""
-    if len(wrong) == 1:
-        return wrong[0]
-    lines = list(dict.fromkeys(str(each) for each in wrong))
+def all_of(errors: Sequence[ManifestError]) -> ManifestError:
+    """Return one error that lists all the given errors."""
+    if len(errors) == 1:
+        return errors[0]
+    lines = list(dict.fromkeys(str(each) for each in errors))
     more = [f"and {len(lines) - SHOWN} more"] if len(lines) > SHOWN else []
     return ManifestError("\n".join([*lines[:SHOWN], *more]))
 
 
 def remarks(outcomes: Iterable[tuple[str, Outcome]]) -> tuple[str, ...]:
-    """Return what is otherwise than in Compose, each thing once, in its order."""
-    said: set[tuple[str, int, str]] = set()
-    left: dict[tuple[str, str], list[str]] = {}
-    for name, each in outcomes:
-        if isinstance(each, Remark):
-            said.add((each.at.node.file, each.at.node.line, f"{name}: {each.text}"))
-        elif isinstance(each, Left):
-            left.setdefault((each.key, each.why), []).append(name)
-    told = [f"{file}:{line}: {text}" for file, line, text in sorted(said)]
-    silent = sorted(key for key, why in left if not why)
-    told += [f"left out: {', '.join(silent)}"] if silent else []
-    for (key, why), names in left.items():
-        told += [f"left out: {key} ({legible.few(names)}): {why}"] if why else []
-    return tuple(told)
+    """Return the distinct notices in file order, followed by the ignored keys."""
+    notices: set[tuple[str, int, str]] = set()
+    ignored: dict[tuple[str, str], list[str]] = {}
+    for name, item in outcomes:
+        if isinstance(item, Remark):
+            notices.add((item.at.node.file, item.at.node.line, f"{name}: {item.text}"))
+        elif isinstance(item, Left):
+            ignored.setdefault((item.key, item.why), []).append(name)
+    lines = [_format_notice(*notice) for notice in sorted(notices)]
+    unexplained = sorted(key for key, why in ignored if not why)
+    lines += [f"ignored: {', '.join(unexplained)}"] if unexplained else []
+    for (key, why), names in ignored.items():
+        lines += [f"ignored: {key} ({legible.few(names)}): {why}"] if why else []
+    return tuple(lines)
+
+
+def _format_notice(file: str, line: int, text: str) -> str:
+    """Return ``file:line: workload: text``, with a ``warning:`` moved to the front."""
+    workload, is_warning, rest = text.partition(": warning: ")
+    if is_warning:
+        return f"warning: {file}:{line}: {workload}: {rest}"
+    return f"{file}:{line}: {text}"
 
 
 def unheeded(values: Mapping[str, str]) -> Iterator[str]:
-    """Yield a remark on each variable by which Compose would run something else."""
+    """Yield a notice for each ``COMPOSE_*`` variable that is set but ignored."""
     for name, advice in UNHEEDED.items():
         if values.get(name):
-            yield f"left out: {name}: {advice}"
+            yield f"ignored: {name}: {advice}"

@@ -1,1 +1,1 @@
-"""Open this to change how a Compose file is read: YAML, its places, its variables."""
+"""Reads a Compose file: YAML parsing, source positions and variable interpolation."""

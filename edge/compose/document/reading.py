@@ -1,7 +1,7 @@
-"""YAML text to a tree of nodes: what PyYAML parses, and what we refuse.
+"""Parses YAML text into a tree of nodes, with limits on size and depth.
 
-PyYAML only finds the parts; what they mean is decided here. It would read ``53:53`` as
-a number of minutes and keep the last of two equal keys.
+PyYAML only supplies parser events. Its own loader would read ``53:53`` as a base-60
+number and silently keep the last of two equal keys.
 """
 
 import re
@@ -15,26 +15,26 @@ from edge.compose.document.nodes import ListNode, MapNode, ScalarNode, YamlNode
 from edge.errors import ManifestError
 from edge.manifest.scalars import shown
 
-TEXT_MAX = 256 * 1024  # bytes; the largest Compose files that people share have 60 KB
+TEXT_MAX = 256 * 1024  # the largest public Compose files have 60 KB
 DEPTH_MAX = 50
-MERGED_MAX = 100_000  # entries that all `<<` of a file copy together
+MERGED_MAX = 100_000  # total entries that the `<<` merge keys of a file may copy
 MERGE = "<<"
 TAGS = frozenset({"!reset", "!override"})
 BLANKS = "\xa0\u2002\u2003\u2009\u202f\u3000"
-"""What web pages and letters have for a blank; in YAML it is a part of a word."""
+"""Spaces pasted from web pages and e-mails; YAML treats them as part of a word."""
 LOADER = getattr(yaml, "CSafeLoader", yaml.SafeLoader)
-"""libyaml's parser is 20 times faster, and bears tabs where YAML does."""
+"""libyaml's parser is 20 times faster, and accepts tabs wherever YAML allows them."""
 _BLANK_TAB = re.compile(r"^[ \t]*\t[ \t]*$", re.MULTILINE)
-_SAYS = re.compile(r"[ \t]*[^ \t\r#]")
-_START = re.compile(r"cannot start any token|violates indentation")
+_HAS_CONTENT = re.compile(r"[ \t]*[^ \t\r#]")
+_BAD_TOKEN_START = re.compile(r"cannot start any token|violates indentation")
 
 
 def load(text: str, file: str) -> YamlNode:
-    """Return the document in ``text``; raise `ManifestError` for what is none."""
+    """Return the root node; raise `ManifestError` if ``text`` is not valid YAML."""
     size = len(text.encode(errors="replace"))
     if size > TEXT_MAX:
-        problem = f"cannot read {size} bytes: at most {TEXT_MAX} are read"
-        raise ManifestError(f"{problem} of a Compose file", file=file)
+        problem = f"cannot read {size} bytes: the limit for a Compose file"
+        raise ManifestError(f"{problem} is {TEXT_MAX}", file=file)
     text = _BLANK_TAB.sub("", text.removeprefix("\ufeff"))
     try:
         return _Builder(file).document(yaml.parse(text, Loader=LOADER))
@@ -44,62 +44,62 @@ def load(text: str, file: str) -> YamlNode:
 
 def _syntax_error(error: yaml.YAMLError, text: str, file: str) -> ManifestError:
     mark = getattr(error, "problem_mark", None)
-    said = str(getattr(error, "problem", None) or error).partition("\n")[0]
+    reason = str(getattr(error, "problem", None) or error).partition("\n")[0]
     if mark is None:
-        return ManifestError(f"cannot read this as YAML: {said}", file=file)
+        return ManifestError(f"cannot read this as YAML: {reason}", file=file)
     lines = text.split("\n")
-    sign = "".join(lines[mark.line : mark.line + 1])[mark.column :][:1]
-    if _START.search(said):
-        said = f"quote a value that begins with {shown(sign)}"
-        if sign == "\t":
-            said = "a tab stands where the line begins; write spaces"
-    problem = f"cannot read this as YAML: {said}, column {mark.column + 1}"
-    problem += _lookalike(text, lines, mark.line, mark.column)
+    char = "".join(lines[mark.line : mark.line + 1])[mark.column :][:1]
+    if _BAD_TOKEN_START.search(reason):
+        reason = f"quote a value that begins with {shown(char)}"
+        if char == "\t":
+            reason = "the line is indented with a tab; use spaces"
+    problem = f"cannot read this as YAML: {reason}, column {mark.column + 1}"
+    problem += _lookalike_hint(text, lines, mark.line, mark.column)
     return ManifestError(problem, file=file, line=mark.line + 1)
 
 
-def _lookalike(text: str, lines: list[str], line: int, column: int) -> str:
-    """Return what to do about a sign that only looks right, here or a line before."""
-    said = (at for at, each in enumerate(lines[:line]) if _SAYS.match(each))
-    for at in (line, max(said, default=-1)):
-        for index, sign in enumerate(lines[at] if 0 <= at < len(lines) else ""):
-            if sign in BLANKS:
+def _lookalike_hint(text: str, lines: list[str], line: int, column: int) -> str:
+    """Return a hint about a look-alike character in this or the previous line."""
+    nonblank = (at for at, each in enumerate(lines[:line]) if _HAS_CONTENT.match(each))
+    for at in (line, max(nonblank, default=-1)):
+        for index, char in enumerate(lines[at] if 0 <= at < len(lines) else ""):
+            if char in BLANKS:
                 return legible.lookalike(text, at + 1, index + 1)
     return legible.lookalike(text, line + 1, column + 1)
 
 
 class _Builder:
-    """Makes nodes out of the parts that PyYAML finds."""
+    """Builds the node tree from PyYAML's parser events."""
 
     def __init__(self, file: str) -> None:
         self._file = file
         self._anchors: dict[str, tuple[YamlNode, int] | None] = {}
-        """Name → what it stands for, and how many levels are inside of that."""
+        """Anchor name → its node and that node's nesting depth."""
         self._merged = 0
         self._depth = 0
         self._deepest = 0
 
     def document(self, events: Iterator[yaml.Event]) -> YamlNode:
-        """Return the one document that there is."""
-        found: list[YamlNode] = []
+        """Return the root node of the file's only document."""
+        documents: list[YamlNode] = []
         for event in events:
             if isinstance(event, yaml.DocumentStartEvent):
-                if found:
+                if documents:
                     problem = "cannot read a second document in one file"
-                    raise self._error(event, f"{problem}; leave out `---`")
-                found.append(self._node(next(events), events))
-        if not found:
+                    raise self._error(event, f"{problem}; remove `---`")
+                documents.append(self._node(next(events), events))
+        if not documents:
             raise ManifestError("cannot run an empty file", file=self._file)
-        return found[0]
+        return documents[0]
 
     def _node(self, event: yaml.Event, events: Iterator[yaml.Event]) -> YamlNode:
         if isinstance(event, yaml.AliasEvent):
             return self._alias(event)
         if event.anchor:
-            self._anchors[event.anchor] = None  # not whole yet
+            self._anchors[event.anchor] = None  # not complete yet
         self._depth += 1
         before, self._deepest = self._deepest, 0
-        self._reach(event, self._depth)
+        self._check_depth(event, self._depth)
         if isinstance(event, yaml.ScalarEvent):
             node: YamlNode = ScalarNode(text=event.value, is_plain=event.implicit[0])
         elif isinstance(event, yaml.SequenceStartEvent):
@@ -115,30 +115,30 @@ class _Builder:
         self._depth -= 1
         return node
 
-    def _reach(self, event: yaml.Event, depth: int) -> None:
+    def _check_depth(self, event: yaml.Event, depth: int) -> None:
         if depth > DEPTH_MAX:
-            raise self._error(event, f"cannot read more than {DEPTH_MAX} levels")
+            raise self._error(event, f"cannot nest more than {DEPTH_MAX} levels")
         self._deepest = max(self._deepest, depth)
 
     def _alias(self, event: yaml.Event) -> YamlNode:
-        found = self._anchors.get(event.anchor)
-        if found is not None:
-            node, levels = found
-            self._reach(event, self._depth + 1 + levels)
+        anchor = self._anchors.get(event.anchor)
+        if anchor is not None:
+            node, levels = anchor
+            self._check_depth(event, self._depth + 1 + levels)
             return node
         name = shown(f"*{event.anchor}")
         if event.anchor in self._anchors:
-            raise self._error(event, f"cannot repeat {name} inside of itself")
-        raise self._error(event, f"cannot find &{event.anchor}, which {name} repeats")
+            raise self._error(event, f"cannot use alias {name} inside its own anchor")
+        raise self._error(event, f"cannot find anchor &{event.anchor} for {name}")
 
     def _items(self, events: Iterator[yaml.Event]) -> tuple[YamlNode, ...]:
-        found = []
+        items = []
         while not isinstance(event := next(events), yaml.SequenceEndEvent):
-            found.append(self._node(event, events))
-        return tuple(found)
+            items.append(self._node(event, events))
+        return tuple(items)
 
     def _entries(self, events: Iterator[yaml.Event]) -> dict[str, YamlNode]:
-        """Return entries, those of `<<` behind a map's own."""
+        """Return a mapping's entries; its own keys override those merged by `<<`."""
         own: dict[str, YamlNode] = {}
         lines: dict[str, int] = {}
         while not isinstance(event := next(events), yaml.MappingEndEvent):
@@ -159,7 +159,7 @@ class _Builder:
             return own
         for each in merged.items if isinstance(merged, ListNode) else (merged,):
             if not isinstance(each, MapNode):
-                problem = "cannot merge what has no keys: write `<<: *name`"
+                problem = "cannot merge a scalar or list: write `<<: *name`"
                 raise ManifestError(problem, file=self._file, line=merged.line)
             self._merged += len(each.entries)
             if self._merged > MERGED_MAX:

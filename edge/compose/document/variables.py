@@ -1,8 +1,8 @@
-"""``${NAME}`` and its kind, and the files that give such names their values.
+"""Variable interpolation (``${NAME}``) and ``.env`` files.
 
-As Compose has it, but for one thing: a name without a value is not the empty text. It
-is remembered where it stands, so that whoever needs that text can refuse all at once.
-Source: Compose specification, "Interpolation" and "Env_file format".
+This follows Compose with one exception: an unset variable does not silently become an
+empty string. It is recorded on its node, so that all unset variables that matter can be
+reported at once. Source: Compose specification, "Interpolation" and "Env_file format".
 """
 
 import re
@@ -18,138 +18,138 @@ NESTED_MAX = 20
 NAME = r"[A-Za-z_][A-Za-z0-9_]*"
 _MARK = re.compile(rf"\$(?:\$|(?P<name>{NAME})|(?P<brace>\{{)|)", re.ASCII)
 _REFERENCE = re.compile(rf"\$\$|\$\{{?({NAME})", re.ASCII)
-_ASKED = re.compile(
+_EXPRESSION = re.compile(
     rf"(?P<name>{NAME})(?P<rule>:?[-?+])?(?P<word>.*)", re.ASCII | re.DOTALL
 )
-_EDGE = re.compile(r"\$\{|\}")
+_BRACE = re.compile(r"\$\{|\}")
 _LINE = re.compile(
     r"[ \t]*(?:export[ \t]+)?(?P<name>[^\s=:#'\"]+)[ \t]*(?:[=:][ \t]*(?P<value>"
     r"'(?:\\.|[^'\\])*'|\"(?:\\.|[^\"\\])*\"|[^\n]*))?(?P<rest>[^\n]*)(?:\n|\Z)"
 )
-_NOTHING = re.compile(r"[ \t]*(?:#[^\n]*)?(?:\n|\Z)")
+_BLANK_LINE = re.compile(r"[ \t]*(?:#[^\n]*)?(?:\n|\Z)")
 _COMMENT = re.compile(r"(?:^|[ \t]+)#.*")
 _ESCAPE = re.compile(r"\\(.)", re.DOTALL)
 _ESCAPED = {"n": "\n", "r": "\r", "t": "\t", "\n": ""}
 
 
-class _BadMarkError(ValueError):
-    """A dollar sign that begins nothing."""
+class _VariableError(ValueError):
+    """A dollar sign that starts no valid variable reference."""
 
 
 def fill(node: YamlNode, values: Mapping[str, str]) -> YamlNode:
-    """Return a tree with values in place of variables; what is shared stays so."""
-    return _fill(node, values, {})
+    """Return the tree with variables substituted; aliased nodes stay shared."""
+    return _interpolate(node, values, {})
 
 
-def _fill(
-    node: YamlNode, values: Mapping[str, str], known: dict[int, YamlNode]
+def _interpolate(
+    node: YamlNode, values: Mapping[str, str], done: dict[int, YamlNode]
 ) -> YamlNode:
-    if id(node) not in known:
+    if id(node) not in done:
         if isinstance(node, ScalarNode):
-            found: YamlNode = _scalar(node, values) if "$" in node.text else node
+            result: YamlNode = _scalar(node, values) if "$" in node.text else node
         elif isinstance(node, MapNode):
             entries = node.entries.items()
-            inside = {key: _fill(each, values, known) for key, each in entries}
-            found = replace(node, entries=inside)
+            children = {key: _interpolate(each, values, done) for key, each in entries}
+            result = replace(node, entries=children)
         else:
             assert isinstance(node, ListNode)  # noqa: S101 - there are three kinds
-            items = tuple(_fill(each, values, known) for each in node.items)
-            found = replace(node, items=items)
-        known[id(node)] = found
-    return known[id(node)]
+            items = tuple(_interpolate(each, values, done) for each in node.items)
+            result = replace(node, items=items)
+        done[id(node)] = result
+    return done[id(node)]
 
 
 def _scalar(node: ScalarNode, values: Mapping[str, str]) -> ScalarNode:
-    lacks: list[Lack] = []
+    unset: list[Lack] = []
     try:
-        text = filled(node.text, values, lacks)
-    except _BadMarkError as error:
+        text = filled(node.text, values, unset)
+    except _VariableError as error:
         return replace(node, fault=str(error))
     names = tuple(name for name in _REFERENCE.findall(node.text) if name)
-    return replace(node, text=text, variables=names, lacks=tuple(dict.fromkeys(lacks)))
+    return replace(node, text=text, variables=names, lacks=tuple(dict.fromkeys(unset)))
 
 
 def filled(
-    text: str, values: Mapping[str, str], lacks: list[Lack], depth: int = 0
+    text: str, values: Mapping[str, str], unset: list[Lack], depth: int = 0
 ) -> str:
-    """Return a text with its variables; those without a value are added to ``lacks``.
+    """Return ``text`` with variables substituted; append unset ones to ``unset``.
 
-    Raises `ValueError` for a dollar sign that begins nothing.
+    Raises `ValueError` for a dollar sign that starts no valid reference.
     """
     if depth > NESTED_MAX:
-        raise _BadMarkError(f"cannot read more than {NESTED_MAX} variables in another")
+        raise _VariableError(f"cannot read more than {NESTED_MAX} nested variables")
     parts, at = [], 0
     while mark := _MARK.search(text, at):
         parts.append(text[at : mark.start()])
         at = mark.end()
         if mark["brace"]:
-            end = _end(text, at)
-            parts.append(_asked(text[at:end], values, lacks, depth))
+            end = _closing_brace(text, at)
+            parts.append(_evaluate(text[at:end], values, unset, depth))
             at = end + 1
         elif mark["name"]:
-            parts.append(_value(mark["name"], values, lacks))
+            parts.append(_value(mark["name"], values, unset))
         elif mark[0] == "$$":
             parts.append("$")
         else:
             problem = f"cannot read {shown(text[mark.start() :][:20])} as a variable"
-            raise _BadMarkError(f"{problem}; write $$ for a dollar sign")
+            raise _VariableError(f"{problem}; write $$ for a dollar sign")
     return "".join([*parts, text[at:]])
 
 
-def _end(text: str, at: int) -> int:
-    """Return where the brace that was opened before ``at`` is closed."""
+def _closing_brace(text: str, at: int) -> int:
+    """Return the index of the brace that closes the one opened before ``at``."""
     depth = 1
-    for edge in _EDGE.finditer(text, at):
-        depth += 1 if edge[0] == "${" else -1
+    for brace in _BRACE.finditer(text, at):
+        depth += 1 if brace[0] == "${" else -1
         if not depth:
-            return edge.start()
+            return brace.start()
     problem = f"cannot find the end of {shown('${' + text[at:][:20])}"
-    raise _BadMarkError(f"{problem}: write }}, or $$ for a dollar sign")
+    raise _VariableError(f"{problem}: write }}, or $$ for a dollar sign")
 
 
-def _asked(
-    inside: str, values: Mapping[str, str], lacks: list[Lack], depth: int
+def _evaluate(
+    expression: str, values: Mapping[str, str], unset: list[Lack], depth: int
 ) -> str:
-    """Return what stands for ``NAME:-default``, ``NAME?problem`` and their kind."""
-    match = _ASKED.fullmatch(inside)
+    """Evaluate ``NAME:-default``, ``NAME?message`` and similar expressions."""
+    match = _EXPRESSION.fullmatch(expression)
     if match is None or (match["word"] and not match["rule"]):
-        problem = f"cannot read {shown('${' + inside[:20] + '}')} as a variable"
-        raise _BadMarkError(f'{problem}; write "${{NAME}}" or "${{NAME:-default}}"')
+        problem = f"cannot read {shown('${' + expression[:20] + '}')} as a variable"
+        raise _VariableError(f'{problem}; write "${{NAME}}" or "${{NAME:-default}}"')
     name, rule = match["name"], match["rule"] or ""
-    is_there = bool(values.get(name)) if ":" in rule else name in values
+    is_set = bool(values.get(name)) if ":" in rule else name in values
     match rule[-1:]:
-        case "-" if not is_there:
-            return filled(match["word"], values, lacks, depth + 1)
+        case "-" if not is_set:
+            return filled(match["word"], values, unset, depth + 1)
         case "+":
             word = match["word"]
-            return filled(word, values, lacks, depth + 1) if is_there else ""
-        case "?" if not is_there:
-            lacks.append(Lack(name, filled(match["word"], values, [], depth + 1)))
+            return filled(word, values, unset, depth + 1) if is_set else ""
+        case "?" if not is_set:
+            unset.append(Lack(name, filled(match["word"], values, [], depth + 1)))
             return ""
-    return _value(name, values, lacks)
+    return _value(name, values, unset)
 
 
-def _value(name: str, values: Mapping[str, str], lacks: list[Lack]) -> str:
+def _value(name: str, values: Mapping[str, str], unset: list[Lack]) -> str:
     if name not in values:
-        lacks.append(Lack(name))
+        unset.append(Lack(name))
     return values.get(name, "")
 
 
 def read_file(
     text: str, file: str, values: Mapping[str, str], *, is_raw: bool = False
 ) -> dict[str, str | None]:
-    """Return the variables of a ``.env`` file, None for a name without ``=``.
+    """Return the variables of a ``.env`` file; a name without ``=`` maps to None.
 
-    Later lines may use earlier ones, and ``values``, which win in that. With ``is_raw``
-    each value is taken as it stands.
+    A line may refer to earlier lines and to ``values``, which take precedence. With
+    ``is_raw``, values are not unquoted or interpolated.
     """
-    found: dict[str, str | None] = {}
+    variables: dict[str, str | None] = {}
     known = dict(values)
     text = text.replace("\r\n", "\n")
     at = 0
     while at < len(text):
-        if nothing := _NOTHING.match(text, at):
-            at = nothing.end()
+        if blank := _BLANK_LINE.match(text, at):
+            at = blank.end()
             continue
         match = _LINE.match(text, at)
         if match is None:
@@ -157,36 +157,36 @@ def read_file(
             problem = "cannot read this as a variable: write NAME=value"
             raise ManifestError(problem, file=file, line=line)
         at = match.end()
-        said = match["value"]
-        if said is None and match["rest"].strip():
+        raw = match["value"]
+        if raw is None and match["rest"].strip():
             line = text.count("\n", 0, match.start()) + 1
             problem = f"cannot read {shown(match['name'])} as a variable"
             raise ManifestError(f"{problem}: write NAME=value", file=file, line=line)
         name = match["name"]
         try:
-            found[name] = said if is_raw or said is None else _unquoted(said, known)
+            variables[name] = raw if is_raw or raw is None else _unquoted(raw, known)
         except ValueError as error:
             line = text.count("\n", 0, match.start()) + 1
             raise ManifestError(str(error), file=file, line=line) from error
-        known[name] = values.get(name, found[name] or "")
-    return found
+        known[name] = values.get(name, variables[name] or "")
+    return variables
 
 
-def _unquoted(said: str, values: Mapping[str, str]) -> str:
-    """Return a value without its quotes and comment, and with its variables."""
-    if said.startswith("'") and len(said) > 1 and said.endswith("'"):
-        return said[1:-1].replace("\\'", "'")
-    if said.startswith('"') and len(said) > 1 and said.endswith('"'):
-        text = _known(said[1:-1], values)
+def _unquoted(raw: str, values: Mapping[str, str]) -> str:
+    """Return a value with quotes and comment removed and variables substituted."""
+    if raw.startswith("'") and len(raw) > 1 and raw.endswith("'"):
+        return raw[1:-1].replace("\\'", "'")
+    if raw.startswith('"') and len(raw) > 1 and raw.endswith('"'):
+        text = _interpolate_strictly(raw[1:-1], values)
         return _ESCAPE.sub(lambda sign: _ESCAPED.get(sign[1], sign[1]), text)
-    return _known(_COMMENT.sub("", said).strip(), values)
+    return _interpolate_strictly(_COMMENT.sub("", raw).strip(), values)
 
 
-def _known(text: str, values: Mapping[str, str]) -> str:
-    """Return a text with its variables; a dollar sign of a password is none."""
-    lacks: list[Lack] = []
-    found = filled(text, values, lacks)
-    if lacks:
-        problem = f"cannot fill in {lacks[0].name}, which has no value"
-        raise _BadMarkError(f"{problem}; put a text with dollar signs into '…'")
-    return found
+def _interpolate_strictly(text: str, values: Mapping[str, str]) -> str:
+    """Substitute variables; an unset one is an error, often a ``$`` in a password."""
+    unset: list[Lack] = []
+    result = filled(text, values, unset)
+    if unset:
+        problem = f"cannot substitute {unset[0].name}, which is not set"
+        raise _VariableError(f"{problem}; quote a value with dollar signs as '…'")
+    return result

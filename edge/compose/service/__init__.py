@@ -1,4 +1,4 @@
-"""Open this to change what becomes of one service of a Compose file.
+"""Translates one Compose service into workload fields.
 
-Each module reads some of its keys; `keys` knows all others.
+Each module handles a group of keys; `keys` handles ignored and unsupported ones.
 """

@@ -1,4 +1,4 @@
-"""Variables of a service: from its own table, and from files beside it."""
+"""Translates a service's ``environment`` and ``env_file``."""
 
 import posixpath
 from collections.abc import Iterator, Mapping
@@ -12,26 +12,26 @@ from edge.compose.shapes import ComposeService, Outcome, Remark, SecretSource, T
 
 
 def translate(service: ComposeService) -> Iterator[Outcome]:
-    """Yield the variables; those of the table win over those of files."""
-    found: dict[str, tuple[str, Spot]] = {}
+    """Yield the variables; ``environment`` overrides ``env_file``."""
+    env: dict[str, tuple[str, Spot]] = {}
     for at in _files(service):
-        found |= {name: (text, at) for name, text in _read(service, at).items()}
+        env |= {name: (text, at) for name, text in _read_env_file(service, at).items()}
     unset: dict[str, Spot] = {}
     table = service.fields.get("environment")
-    for name, each in pairs(table).items() if table is not None else ():
-        if each.node.tag == "!reset":
+    for name, entry in pairs(table).items() if table is not None else ():
+        if entry.node.tag == "!reset":
             continue
-        known = _value(name, each, service.project.values)
-        if known is None:
-            found.pop(name, None)
-            unset[name] = each
+        value = _value(name, entry, service.project.values)
+        if value is None:
+            env.pop(name, None)
+            unset[name] = entry
         else:
-            found[name] = (known, each)
-    if unset:  # some files pass on hundreds, and would hide all else that is said
-        said = "have no value and are" if len(unset) > 1 else "has no value and is"
+            env[name] = (value, entry)
+    if unset:  # one notice for all: hundreds of them would bury the other notices
+        verb = "have no value and are" if len(unset) > 1 else "has no value and is"
         first = next(iter(unset.values()))
-        yield Remark(f"{legible.few(unset)} {said} not set", first)
-    for name, (text, at) in found.items():
+        yield Remark(f"{legible.few(unset)} {verb} not set", first)
+    for name, (text, at) in env.items():
         if passwords.is_secret(name, text):
             secret = words.name(name)
             yield Taken(("secrets", secret), f"${name}", at)
@@ -41,21 +41,21 @@ def translate(service: ComposeService) -> Iterator[Outcome]:
 
 
 def pairs(at: Spot) -> dict[str, Spot]:
-    """Return names and values, written as a table or as a list of ``NAME=value``."""
+    """Return the entries of a mapping, or of a list of ``NAME=value``."""
     if at.is_map or at.is_empty:
         return at.fields()
-    found: dict[str, Spot] = {}
-    for each in at.items():
-        name, equals, text = each.text().partition("=")
+    entries: dict[str, Spot] = {}
+    for item in at.items():
+        name, equals, text = item.text().partition("=")
         node = ScalarNode(
             text=text,
             is_plain=not equals,
-            variables=interpolated(each) if equals else (),
-            file=each.node.file,
-            line=each.node.line,
+            variables=interpolated(item) if equals else (),
+            file=item.node.file,
+            line=item.node.line,
         )
-        found[name.strip()] = Spot(node=node, path=each.path)
-    return found
+        entries[name.strip()] = Spot(node=node, path=item.path)
+    return entries
 
 
 def interpolated(at: Spot) -> tuple[str, ...]:
@@ -85,7 +85,7 @@ def _files(service: ComposeService) -> tuple[Spot, ...]:
     return (at,) if at.is_map else at.texts()
 
 
-def _read(service: ComposeService, at: Spot) -> Mapping[str, str]:
+def _read_env_file(service: ComposeService, at: Spot) -> Mapping[str, str]:
     fields = at.fields() if at.is_map else {"path": at}
     if "path" not in fields:
         raise at.error("cannot read a file without its name: write `path: …`")
@@ -103,12 +103,12 @@ def _read(service: ComposeService, at: Spot) -> Mapping[str, str]:
         text = legible.decoded(content)
     except ValueError as error:
         raise fields["path"].error(f"cannot read {name}: {error}") from error
-    found = variables.read_file(text, name, service.project.values, is_raw=is_raw)
-    return {key: value for key, value in found.items() if value is not None}
+    entries = variables.read_file(text, name, service.project.values, is_raw=is_raw)
+    return {key: value for key, value in entries.items() if value is not None}
 
 
 def beside(at: Spot) -> str:
-    """Return a file's name as seen from the first Compose file's folder."""
+    """Return a path from a Compose file, joined to that file's folder."""
     return posixpath.normpath(
         posixpath.join(posixpath.dirname(at.node.file), at.text())
     )

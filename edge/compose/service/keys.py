@@ -1,4 +1,4 @@
-"""What becomes of each key of a service that no part of the translation reads."""
+"""Classifies the keys of a Compose service: translated, ignored or unsupported."""
 
 from collections.abc import Iterator, Mapping
 
@@ -23,30 +23,30 @@ pid platform profiles pull_policy pull_refresh_after runtime stdin_open storage_
 tty userns_mode uts
 """
 TAKEN = frozenset(_TAKEN.split())
-"""Read by the modules beside this one."""
+"""Keys that the other modules of this package translate."""
 LEFT = frozenset(_LEFT.split())
-"""Left out and said: a program runs without them."""
+"""Keys that are ignored with a notice, because programs run without them."""
 REFUSED = {
     "credential_spec": "it is for Windows",
     "isolation": "it is for Windows",
     "external_links": "write x-edge: { calls: [deployment/workload] }",
     "models": "run the model as a service of its own",
-    "post_start": "write it into `command`, before the program",
-    "pre_start": "write it into `command`, before the program",
-    "pre_stop": "the program is told by `stop_signal`; have it do this then",
+    "post_start": "run it in `command`, before the program",
+    "pre_start": "run it in `command`, before the program",
+    "pre_stop": "let the program do this when it receives `stop_signal`",
     "provider": "only services with an image can run",
     "use_api_socket": "there is no Docker on a device",
-    "volumes_from": "name the volumes under `volumes`",
+    "volumes_from": "list the volumes under `volumes`",
 }
 DEPLOY = frozenset({"mode", "replicas", "resources", "restart_policy"})
-"""What is read of ``deploy``."""
-WHY = {"dns": "it asks its device, which knows the names of services"}
+"""The keys under ``deploy`` that are translated."""
+WHY = {"dns": "containers use the device's DNS, which resolves service names"}
 PROFILED = frozenset({"profiles", "extends"})
-"""Read before a service is translated."""
+"""Keys that are handled before a service is translated."""
 
 
 def translate(service: ComposeService) -> Iterator[Outcome]:
-    """Yield what is left out; raise for what no program should go without."""
+    """Yield the ignored keys; raise for unknown keys and those unsafe to ignore."""
     for key, at in service.fields.items():
         if key in TAKEN or key in PROFILED or (key.startswith("x-")):
             continue
@@ -54,11 +54,11 @@ def translate(service: ComposeService) -> Iterator[Outcome]:
             yield Left(key, at, WHY.get(key, ""))
         else:
             raise refused(key, at, REFUSED, TAKEN | LEFT)
-    yield from _of_deploy(service)
+    yield from _ignored_deploy_keys(service)
 
 
-def _of_deploy(service: ComposeService) -> Iterator[Left]:
-    """Yield what ``deploy`` says beyond replicas and limits."""
+def _ignored_deploy_keys(service: ComposeService) -> Iterator[Left]:
+    """Yield the keys under ``deploy`` other than replicas and limits."""
     deploy = service.fields.get("deploy")
     for key, at in deploy.fields().items() if deploy is not None else ():
         if key not in DEPLOY and not key.startswith("x-"):
@@ -68,9 +68,9 @@ def _of_deploy(service: ComposeService) -> Iterator[Left]:
 
 
 def refused(
-    key: str, at: Spot, known: Mapping[str, str], all_known: frozenset[str]
+    key: str, at: Spot, hints: Mapping[str, str], valid_keys: frozenset[str]
 ) -> Exception:
-    """Return the error for a key that cannot be used."""
-    near = nearest(key, sorted(all_known))
-    advice = known.get(key) or (f"did you mean {near}?" if near else "leave it out")
+    """Return the error for an unsupported or unknown key, with a hint."""
+    near = nearest(key, sorted(valid_keys))
+    advice = hints.get(key) or (f"did you mean {near}?" if near else "remove it")
     return at.error(f"cannot use the key {shown(key)}: {advice}")

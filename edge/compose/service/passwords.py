@@ -1,7 +1,7 @@
-"""Which variables hold a secret, and what those are called.
+"""Recognises environment variables that hold passwords, and names their secrets.
 
-What is in a manifest's `env` is signed, and everybody in the fleet may read it.
-The variables found here are always sealed; `edge.compose.sealing` finds more.
+A manifest's `env` is signed but not encrypted, so the whole fleet can read it. The
+variables recognised here are always sealed; `edge.ctl.compose.sealing` finds more.
 """
 
 import re
@@ -12,23 +12,25 @@ from msgspec.structs import replace
 from edge.compose.service import words
 from edge.compose.shapes import Outcome, SecretSource, Taken
 
-_TOLD = re.compile(r"(?i)PASS|PWD|TOKEN|SECRET|(?:^|_|API|ACCESS|PRIVATE)KEYS?(?:_|$)")
-_PLACE = re.compile(r"(?i)_(?:FILE|PATH|DIR|URL|ID|NAME|USER|LENGTH|EXPIRY)$")
+_SECRET_NAME = re.compile(
+    r"(?i)PASS|PWD|TOKEN|SECRET|(?:^|_|API|ACCESS|PRIVATE)KEYS?(?:_|$)"
+)
+_HARMLESS_SUFFIX = re.compile(r"(?i)_(?:FILE|PATH|DIR|URL|ID|NAME|USER|LENGTH|EXPIRY)$")
 _SWITCH = re.compile(r"(?i)|true|false|yes|no|on|off|none|\d{1,3}")
 _LOGIN = re.compile(r"://[^/@:\s]*:[^/@\s]+@")
 _SHELL = re.compile(r"[A-Za-z_][A-Za-z0-9_]*", re.ASCII)
 
 
 def is_secret(name: str, text: str) -> bool:
-    """Return whether a variable holds a password, by its name or an address in it.
+    """Return whether a variable holds a password, by its name or a URL with a login.
 
-    One with a dot in its name cannot: no shell could set it.
+    A name with a dot never counts, because a shell could not set it.
     """
     if not is_shell_name(name) or _SWITCH.fullmatch(text):
         return False
     if _LOGIN.search(text):
         return True
-    return _TOLD.search(name) is not None and not _PLACE.search(name)
+    return _SECRET_NAME.search(name) is not None and not _HARMLESS_SUFFIX.search(name)
 
 
 def is_shell_name(name: str) -> bool:
@@ -36,32 +38,34 @@ def is_shell_name(name: str) -> bool:
     return _SHELL.fullmatch(name) is not None
 
 
-def told_apart(found: Mapping[str, Sequence[Outcome]]) -> dict[str, list[Outcome]]:
-    """Return what became of each workload, with one name for each secret.
+def told_apart(
+    by_workload: Mapping[str, Sequence[Outcome]],
+) -> dict[str, list[Outcome]]:
+    """Rename secrets that have the same name but different values.
 
-    Two services may each have a PASSWORD of their own.
+    Two services may each have their own PASSWORD.
     """
     texts: dict[str, set[tuple[str, str]]] = {}
-    for each in _sources(found.values()):
-        texts.setdefault(each.name, set()).add((each.file, each.text))
-    several = {name for name, said in texts.items() if len(said) > 1}
+    for outcome in _sources(by_workload.values()):
+        texts.setdefault(outcome.name, set()).add((outcome.file, outcome.text))
+    ambiguous = {name for name, values in texts.items() if len(values) > 1}
     return {
-        workload: [_renamed(each, workload, several) for each in outcomes]
-        for workload, outcomes in found.items()
+        workload: [_renamed(outcome, workload, ambiguous) for outcome in outcomes]
+        for workload, outcomes in by_workload.items()
     }
 
 
-def _sources(found: Iterable[Sequence[Outcome]]) -> Iterable[SecretSource]:
-    return (e for outcomes in found for e in outcomes if isinstance(e, SecretSource))
+def _sources(groups: Iterable[Sequence[Outcome]]) -> Iterable[SecretSource]:
+    return (e for outcomes in groups for e in outcomes if isinstance(e, SecretSource))
 
 
-def _renamed(outcome: Outcome, workload: str, several: set[str]) -> Outcome:
-    """Return an outcome with the workload's name before that of such a secret."""
-    if isinstance(outcome, SecretSource) and outcome.name in several:
+def _renamed(outcome: Outcome, workload: str, ambiguous: set[str]) -> Outcome:
+    """Prefix an ambiguous secret name in an outcome with the workload's name."""
+    if isinstance(outcome, SecretSource) and outcome.name in ambiguous:
         return replace(outcome, name=words.name(f"{workload}-{outcome.name}"))
     if isinstance(outcome, Taken) and outcome.path[:-1] == ("secrets",):
         name = str(outcome.path[1])
-        if name in several:
+        if name in ambiguous:
             name = words.name(f"{workload}-{name}")
         return replace(outcome, path=("secrets", name))
     return outcome

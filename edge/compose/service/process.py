@@ -1,4 +1,4 @@
-"""What a service runs, and how that is started, watched and ended."""
+"""Translates a service's image, command, health check and restart policy."""
 
 from collections.abc import Iterator
 
@@ -8,15 +8,15 @@ from edge.compose.shapes import NEXT, ComposeService, Left, Outcome, Remark, Tak
 
 HUB = "docker.io"
 ENDING = ("no", "none", "false", "on-failure")
-"""Values of ``restart`` that let a program end."""
+"""Values of ``restart`` that allow a program to exit."""
 SERVING = ("ports", "expose", "healthcheck")
-"""What only a program has that does not end."""
+"""Keys that mark a service as a long-running server."""
 RETRIES, RETRIES_MAX = 10, 100
-"""After failures: Compose tries for ever, which nobody wants of a broken job."""
+"""Retries of a failed job. Compose retries for ever, which suits no broken job."""
 LASTS = "24h"
-"""So long a job may take; Compose has no limit."""
+"""The time limit of a job; Compose has none."""
 TIMEOUT = "30s"
-"""For a health check that names none: Compose's own, ours is shorter."""
+"""Compose's default health check timeout; the manifest's default is shorter."""
 TEXTS = {
     "user": "user",
     "working_dir": "working_folder",
@@ -26,21 +26,21 @@ TEXTS = {
 
 
 def translate(service: ComposeService) -> Iterator[Outcome]:
-    """Yield what becomes of image, command, health check and the like."""
+    """Yield the image, command, health check and other process settings."""
     fields = service.fields
     yield from _image(service)
     for key in ("entrypoint", "command"):
         if key in fields:
-            found = words.command(fields[key])
-            if not found:
-                yield Left(key, fields[key], "an empty one is the image's own here")
-            yield from (Taken((key, NEXT), word, fields[key]) for word in found)
+            arguments = words.command(fields[key])
+            if not arguments:
+                yield Left(key, fields[key], "empty; the image's default is used")
+            yield from (Taken((key, NEXT), arg, fields[key]) for arg in arguments)
     for key, field in TEXTS.items():
         if key in fields:
             text = fields[key].text()
             text = text.replace("_", "-") if key == "hostname" else text
             yield Taken((field,), text, fields[key])
-    # Without a word Compose has the program itself be process 1; some insist on it.
+    # By default Compose runs the program as PID 1, and some programs require that.
     init = fields.get("init")
     has_init = init is not None and init.flag()
     yield Taken(("init",), has_init, init or service.at)
@@ -48,7 +48,7 @@ def translate(service: ComposeService) -> Iterator[Outcome]:
         at = fields["stop_grace_period"]
         yield Taken(("stop_after",), words.duration(at), at)
     yield from _health(fields.get("healthcheck"))
-    yield from _end(service)
+    yield from _restart_policy(service)
 
 
 def _image(service: ComposeService) -> Iterator[Outcome]:
@@ -61,11 +61,11 @@ def _image(service: ComposeService) -> Iterator[Outcome]:
     yield Taken(("image",), _reference(image.text()), image)
     if build is not None:
         advice = f"build and push {image.text()} before you deploy it"
-        yield Remark(f"nothing is built here: {advice}", build)
+        yield Remark(f"`build` is ignored: {advice}", build)
 
 
 def _reference(text: str) -> str:
-    """Return an image's name with its registry, which is Docker Hub's by custom."""
+    """Return an image name with its registry, which defaults to Docker Hub."""
     first, slash, _ = text.partition("/")
     if not slash:
         return f"{HUB}/library/{text}"
@@ -74,18 +74,18 @@ def _reference(text: str) -> str:
 
 
 def _health(at: Spot | None) -> Iterator[Outcome]:
-    """Yield the command that tells whether a service works."""
+    """Yield the health check fields."""
     if at is None:
         return
     fields = {key: each for key, each in at.fields().items() if not each.is_empty}
     test = fields.get("test")
     is_off = "disable" in fields and fields["disable"].flag()
-    words_of_test = [] if test is None else _test(test)
-    if is_off or test is None or not words_of_test:
+    command = [] if test is None else _test(test)
+    if is_off or test is None or not command:
         if not is_off and test is None and fields.keys() - {"disable"}:
             yield Left("healthcheck", at, "it has no `test`")
         return
-    for word in words_of_test:
+    for word in command:
         yield Taken(("health", "command", NEXT), word, test)
     yield Taken(("health", "timeout"), TIMEOUT, at)
     for key, field in (("interval", "every"), ("timeout",) * 2, ("start_period",) * 2):
@@ -96,7 +96,7 @@ def _health(at: Spot | None) -> Iterator[Outcome]:
 
 
 def _test(at: Spot) -> list[str]:
-    """Return the words of a health check, none where there is to be none."""
+    """Return a health check's command, empty if the check is disabled."""
     if at.is_text:
         return ["sh", "-c", at.text()]
     kind, *rest = [each.text() for each in at.items()] or ["NONE"]
@@ -110,28 +110,28 @@ def _test(at: Spot) -> list[str]:
     raise at.error('cannot read this test: write ["CMD", "program", "argument"]')
 
 
-def _end(service: ComposeService) -> Iterator[Outcome]:
-    """Yield what happens when the program ends: mostly, that it is started again."""
-    at = service.fields.get("restart") or _never_again(service)
-    word, _, count = at.text().partition(":") if at is not None else ("", "", "")
-    ends = word in ENDING or service.name in service.project.needed
-    if ends and not any(key in service.fields for key in SERVING):
+def _restart_policy(service: ComposeService) -> Iterator[Outcome]:
+    """Yield job settings if the service may exit, and its dependencies."""
+    at = service.fields.get("restart") or _deploy_no_restart(service)
+    policy, _, count = at.text().partition(":") if at is not None else ("", "", "")
+    is_job = policy in ENDING or service.name in service.project.needed
+    if is_job and not any(key in service.fields for key in SERVING):
         place = at or service.at
-        retries = RETRIES if word == "on-failure" else 0
+        retries = RETRIES if policy == "on-failure" else 0
         if count:
             retries = min(int(count), RETRIES_MAX) if count.isdecimal() else retries
         yield Taken(("run", "retries"), retries, place)
         yield Taken(("run", "timeout"), LASTS, place)
-        if word == "on-failure" and service.name not in service.project.needed:
-            said = f"it is a job, which others wait for and which ends within {LASTS}"
-            yield Remark(f"{said}; for a server write `restart: always`", place)
+        if policy == "on-failure" and service.name not in service.project.needed:
+            notice = f"it runs as a job that others wait for, limited to {LASTS}"
+            yield Remark(f"{notice}; for a server write `restart: always`", place)
     yield from _needs(service)
 
 
-def _never_again(service: ComposeService) -> Spot | None:
-    """Return where ``deploy`` says that a program is not started again.
+def _deploy_no_restart(service: ComposeService) -> Spot | None:
+    """Return the ``deploy.restart_policy`` condition if it is ``none``.
 
-    Its ``on-failure`` is what files for Swarm say of every server.
+    ``on-failure`` does not count there, because Swarm files use it for every server.
     """
     deploy = service.fields.get("deploy")
     policy = deploy.get("restart_policy") if deploy is not None else None
@@ -140,11 +140,11 @@ def _never_again(service: ComposeService) -> Spot | None:
 
 
 def _needs(service: ComposeService) -> Iterator[Outcome]:
-    """Yield which services are waited for, of those that are taken."""
+    """Yield the dependencies on services that are part of the deployment."""
     at = service.fields.get("depends_on")
     if at is None:
         return
-    names = at.fields() if at.is_map else {each.text(): each for each in at.items()}
-    for name, each in names.items():
+    names = at.fields() if at.is_map else {entry.text(): entry for entry in at.items()}
+    for name, entry in names.items():
         if name in service.project.workloads:
-            yield Taken(("needs", NEXT), service.project.workloads[name], each)
+            yield Taken(("needs", NEXT), service.project.workloads[name], entry)

@@ -1,7 +1,7 @@
-"""Where a service keeps and finds its files.
+"""Translates a service's volumes, bind mounts and tmpfs mounts.
 
-Devices have no folder of a Compose file. A folder that is written to becomes a volume,
-empty at first; what is only read, and is short text, comes along as `files`.
+The Compose file's folder does not exist on devices. A writable local folder becomes an
+empty volume. Small read-only text files are signed with the manifest as `files`.
 """
 
 import posixpath
@@ -28,7 +28,7 @@ from edge.manifest.mounts import KERNEL_FOLDERS
 from edge.model import FILE_MAX, FILES_MAX
 
 FILES = 32
-"""So many files of a folder come along; more are no configuration."""
+"""A folder with more files than this is not treated as configuration."""
 DOCKERS = ("/var/run/docker.sock", "/run/docker.sock", "/var/lib/docker")
 CLOCKS = ("/etc/localtime", "/etc/timezone")
 NO_DRIVER = ("", "local", "default")
@@ -45,81 +45,83 @@ class Mount(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def is_path(self) -> bool:
-        """Return whether it names a file or folder, and no volume."""
+        """Return whether the source is a path rather than a volume name."""
         return self.source.startswith(("/", ".", "~"))
 
 
 def translate(service: ComposeService) -> Iterator[Outcome]:
-    """Yield what becomes of volumes, folders in memory and shared memory."""
+    """Yield the volumes, tmpfs mounts and shared memory size."""
     fields = service.fields
-    for each in fields["volumes"].items() if "volumes" in fields else ():
-        if each.is_map and _kind(each) == "tmpfs":
-            yield _tmpfs_volume(each)
+    for entry in fields["volumes"].items() if "volumes" in fields else ():
+        if entry.is_map and _kind(entry) == "tmpfs":
+            yield _tmpfs_volume(entry)
         else:
-            yield from _mount(service, _read(service.name, each))
-    for each in fields["tmpfs"].texts() if "tmpfs" in fields else ():
-        yield Taken(("tmpfs", NEXT), _tmpfs(each), each)
+            yield from _mount(service, _parse_mount(service.name, entry))
+    for entry in service.list_field("tmpfs"):
+        yield Taken(("tmpfs", NEXT), _tmpfs(entry), entry)
     if "shm_size" in fields:
         at = fields["shm_size"]
         yield Taken(("shm_size",), words.size(at), at)
 
 
 def written(services: Mapping[str, Spot]) -> frozenset[str]:
-    """Return the folders beside a Compose file that some service writes to.
+    """Return the local folders that some service mounts writable.
 
-    Who only reads one of them wants what is written, and no copy from before.
+    A service that mounts one of them read-only needs the live data, not a copy.
     """
-    return frozenset(_beside(e) for _, e in _paths(services) if not e.is_read_only)
+    return frozenset(
+        _local_path(e) for _, e in _bind_mounts(services) if not e.is_read_only
+    )
 
 
 def nested(services: Mapping[str, Spot]) -> Iterator[tuple[str, Remark]]:
-    """Yield a service and a remark for each folder that is cut out of another one.
+    """Yield (service, notice) for each mounted folder inside another mounted folder.
 
-    Nothing is lost where nobody writes, or where all who have the outer one mount the
-    inner one at its place there.
+    They become separate volumes. That is harmless if nothing writes to them, or if
+    every service with the outer folder also mounts the inner one at the matching path.
     """
     mounts: dict[str, list[tuple[str, Mount]]] = {}
-    for service, each in _paths(services):
-        if not each.source.startswith("/"):
-            mounts.setdefault(_beside(each), []).append((service, each))
+    for service, mount in _bind_mounts(services):
+        if not mount.source.startswith("/"):
+            mounts.setdefault(_local_path(mount), []).append((service, mount))
     for folder, inner in mounts.items():
-        places = {(service, each.target) for service, each in inner}
-        is_written = not all(each.is_read_only for _, each in inner)
+        targets = {(service, mount.target) for service, mount in inner}
+        is_written = not all(mount.is_read_only for _, mount in inner)
         outer = (
-            each
-            for above, rest in _above(folder)
-            for service, each in mounts.get(above, ())
-            if (is_written or not each.is_read_only)
-            and (service, posixpath.join(each.target, rest)) not in places
+            mount
+            for above, rest in _parents(folder)
+            for service, mount in mounts.get(above, ())
+            if (is_written or not mount.is_read_only)
+            and (service, posixpath.join(mount.target, rest)) not in targets
         )
-        if found := next(outer, None):
-            service, each = inner[0]
-            said = f"{each.source} is no part of {found.source} on the device"
-            advice = f"to share what is written, mount only {found.source}"
-            yield service, Remark(f"{said}; {advice}", each.at)
+        if parent := next(outer, None):
+            service, mount = inner[0]
+            problem = f"{mount.source} is separate from {parent.source} on the device"
+            advice = f"to share the data, mount only {parent.source}"
+            yield service, Remark(f"{problem}; {advice}", mount.at)
 
 
-def _above(folder: str) -> Iterator[tuple[str, str]]:
-    """Yield each folder that one is in, the nearest first, with the way from there."""
-    above, name = posixpath.split(folder)
+def _parents(folder: str) -> Iterator[tuple[str, str]]:
+    """Yield each parent of a folder, nearest first, with the relative path from it."""
+    parent, name = posixpath.split(folder)
     rest = name
     while name not in {"", ".", ".."}:
-        yield above or ".", rest
-        above, name = posixpath.split(above)
+        yield parent or ".", rest
+        parent, name = posixpath.split(parent)
         rest = f"{name}/{rest}"
 
 
-def _paths(services: Mapping[str, Spot]) -> Iterator[tuple[str, Mount]]:
-    """Yield each mount of a file or folder, with its service."""
+def _bind_mounts(services: Mapping[str, Spot]) -> Iterator[tuple[str, Mount]]:
+    """Yield each bind mount with its service's name."""
     for service, at in services.items():
         volumes = at.get("volumes")
-        for each in volumes.items() if volumes is not None else ():
-            with suppress(ManifestError):  # `translate` has the words for it
-                if (mount := _read(service, each)).is_path:
+        for entry in volumes.items() if volumes is not None else ():
+            with suppress(ManifestError):  # `translate` reports the error
+                if (mount := _parse_mount(service, entry)).is_path:
                     yield service, mount
 
 
-def _beside(mount: Mount) -> str:
+def _local_path(mount: Mount) -> str:
     folder = posixpath.dirname(mount.at.node.file)
     return posixpath.normpath(posixpath.join(folder, mount.source))
 
@@ -129,11 +131,11 @@ def _kind(at: Spot) -> str:
     return kind.text() if kind is not None else "volume"
 
 
-def _read(service: str, at: Spot) -> Mount:
+def _parse_mount(service: str, at: Spot) -> Mount:
     if at.is_map:
-        return _long(at)
+        return _parse_long_mount(at)
     parts = at.text().split(":")
-    if len(parts) == 1:  # a folder that nobody named
+    if len(parts) == 1:  # an anonymous volume
         name = words.name(f"{service}-{parts[0]}")
         target = posixpath.normpath(parts[0])
         return Mount(source=name, target=target, is_read_only=False, at=at)
@@ -144,7 +146,7 @@ def _read(service: str, at: Spot) -> Mount:
     return Mount(source=parts[0], target=target, is_read_only="ro" in options, at=at)
 
 
-def _long(at: Spot) -> Mount:
+def _parse_long_mount(at: Spot) -> Mount:
     kind = _kind(at)
     if kind not in {"bind", "volume"}:
         raise at.error(f'cannot mount a {kind}: write "bind" or "volume"')
@@ -154,7 +156,7 @@ def _long(at: Spot) -> Mount:
     options = at.get("volume")
     if options is not None and (part := options.get("subpath")) is not None:
         problem = "cannot mount a part of a volume"
-        raise part.error(f"{problem}: mount all of it, or a volume of its own")
+        raise part.error(f"{problem}: mount all of it, or use a separate volume")
     is_read_only = (flag := at.get("read_only")) is not None and flag.flag()
     name = source.text()
     if kind == "bind" and not name.startswith(("/", ".", "~")):
@@ -164,142 +166,149 @@ def _long(at: Spot) -> Mount:
 
 
 def _mount(service: ComposeService, mount: Mount) -> Iterator[Outcome]:
-    """Yield what becomes of one mount, by what its source is."""
+    """Translate one mount according to the kind of its source."""
     source, at = mount.source, mount.at
     if source.startswith(DOCKERS):
-        problem = "cannot give it Docker: there is none on a device"
-        raise at.error(f"{problem}; leave it out with --without {service.name}")
+        problem = "cannot mount Docker's files: devices do not run Docker"
+        raise at.error(f"{problem}; exclude the service with --without {service.name}")
     if source in CLOCKS or mount.target in CLOCKS:
-        yield Left(source, at, "the variable TZ sets the time zone")
+        yield Left(source, at, "set the time zone with the TZ variable")
     elif mount.target in KERNEL_FOLDERS or mount.target.startswith("/sys/"):
-        yield Left(source, at, f"a container has a {mount.target} of its own")
+        yield Left(source, at, f"a container has its own {mount.target}")
     elif source.startswith("/dev/"):
         name = source if source == mount.target else f"{source}:{mount.target}"
         yield Taken(("devices", NEXT), name, at)
     elif source.startswith("/"):
-        yield from _device_path(mount, source)
+        yield from _host_path(mount, source)
     elif mount.is_path:
-        yield from _folder(service, mount)
+        yield from _local_mount(service, mount)
     else:
         yield from _volume(service, mount)
 
 
-def _device_path(mount: Mount, path: str) -> Iterator[Outcome]:
+def _host_path(mount: Mount, path: str) -> Iterator[Outcome]:
     path = posixpath.normpath(path)
-    yield _taken(mount, path)
-    said = f"{path} is that of the device, and has to be there"
-    yield Remark(f"{said}; for a volume write name:{mount.target}", mount.at)
+    yield _volume_field(mount, path)
+    notice = f"{path} is a host path and must exist on the device"
+    yield Remark(f"{notice}; for a volume write name:{mount.target}", mount.at)
 
 
-def _taken(mount: Mount, source: str) -> Taken:
-    after = ":ro" if mount.is_read_only else ""
-    return Taken(("volumes", NEXT), f"{source}:{mount.target}{after}", mount.at)
+def _volume_field(mount: Mount, source: str) -> Taken:
+    suffix = ":ro" if mount.is_read_only else ""
+    return Taken(("volumes", NEXT), f"{source}:{mount.target}{suffix}", mount.at)
 
 
 def _volume(service: ComposeService, mount: Mount) -> Iterator[Outcome]:
-    """Yield a named volume; one that stands for a folder is that folder."""
+    """Yield a named volume; one that is bound to a folder becomes a host path."""
     declared = service.project.volumes.get(mount.source)
     if declared is not None and declared.is_map:
         options = declared.get("driver_opts")
         driver = declared.get("driver")
         if driver is not None and driver.text() not in NO_DRIVER:
             problem = f"cannot use the driver {driver.shown}"
-            raise driver.error(f"{problem}: leave it out, and the device keeps it")
+            raise driver.error(f"{problem}: remove it to use a local volume")
         if options is not None:
-            yield from _mounted(mount, options)
+            yield from _driver_opts_volume(mount, options)
             return
-        yield from _not_shared(service, mount, declared)
+        yield from _external_volume_notice(service, mount, declared)
     name = words.name(mount.source)
-    yield _taken(mount, name)
+    yield _volume_field(mount, name)
     yield Volumes(name, mount.source, mount.at)
 
 
-def _not_shared(
+def _external_volume_notice(
     service: ComposeService, mount: Mount, declared: Spot
 ) -> Iterator[Remark]:
-    """Yield a remark on a volume that others than this file may have filled."""
+    """Yield a notice for an external or explicitly named volume: it starts empty."""
     external = declared.get("external")
     if declared.get("name") or (external and (external.is_map or external.flag())):
-        said = f"{mount.source} is a volume of this deployment alone, empty at first"
-        place = f"{service.project.name}/{service.workload}:{mount.target}"
+        notice = f"{mount.source} is private to this deployment and starts empty"
+        dest = f"{service.project.name}/{service.workload}:{mount.target}"
         yield Remark(
-            f"{said}; fill it with: edgectl cp FOLDER/. {shlex.quote(place)}", mount.at
+            f"{notice}; fill it with: edgectl cp FOLDER/. {shlex.quote(dest)}", mount.at
         )
 
 
-def _mounted(mount: Mount, options: Spot) -> Iterator[Outcome]:
-    """Yield a volume that says by options what is mounted."""
+def _driver_opts_volume(mount: Mount, options: Spot) -> Iterator[Outcome]:
+    """Yield a volume whose ``driver_opts`` describe what to mount."""
     device, kind = options.get("device"), options.get("type")
-    word = kind.text() if kind is not None else "none"
-    if device is None or word not in {"none", "bind"}:
-        problem = f"cannot mount {word} on a device: mount it there yourself"
-        raise options.error(f"{problem}, and write its folder, /mnt/x:{mount.target}")
-    yield from _device_path(mount, device.text())
+    fs_type = kind.text() if kind is not None else "none"
+    if device is None or fs_type not in {"none", "bind"}:
+        problem = f"cannot mount {fs_type} on a device: mount it there yourself"
+        raise options.error(f"{problem}, and use that path: /mnt/x:{mount.target}")
+    yield from _host_path(mount, device.text())
 
 
-def _folder(service: ComposeService, mount: Mount) -> Iterator[Outcome]:
-    """Yield what becomes of a file or folder beside the Compose file."""
+def _local_mount(service: ComposeService, mount: Mount) -> Iterator[Outcome]:
+    """Translate a bind mount of a file or folder next to the Compose file."""
     source = mount.source
-    name = _beside(mount)
-    is_unseen = False
+    name = _local_path(mount)
+    is_outside = False
     try:
-        found = service.project.beside.sizes(name)
-    except PermissionError:  # ../data, for example: nobody knows what is in it
-        found, is_unseen = None, True
+        sizes = service.project.beside.sizes(name)
+    except (
+        PermissionError
+    ):  # outside the project folder, as ../data is: contents unknown
+        sizes, is_outside = None, True
     except OSError as error:
-        raise mount.at.wrong(f"{error.strerror or error}; write another") from error
+        raise mount.at.wrong(f"{error.strerror or error}; use another path") from error
     has_suffix = any(_SUFFIX.search(each) for each in (name, mount.target))
-    if (found is None and has_suffix) or (found is not None and "" in found):
+    if (sizes is None and has_suffix) or (sizes is not None and "" in sizes):
         yield from _file(service, name, mount.target, mount.at)
         if not mount.is_read_only:
-            yield Remark(f"{source} can only be read there", mount.at)
-    elif found and mount.is_read_only and _is_signed(service, name, found):
-        for file in sorted(found):
+            yield Remark(f"{source} is mounted read-only", mount.at)
+    elif sizes and mount.is_read_only and _is_signable(service, name, sizes):
+        for file in sorted(sizes):
             target = posixpath.join(mount.target, file)
             yield from _file(service, posixpath.join(name, file), target, mount.at)
     else:
-        yield from _kept(service, mount, name, is_full=is_unseen or bool(found))
+        yield from _as_volume(
+            service, mount, name, has_content=is_outside or bool(sizes)
+        )
 
 
 def _file(
     service: ComposeService, name: str, target: str, at: Spot
 ) -> Iterator[Outcome]:
-    """Yield a file that comes along, and say of a script that it is only a text."""
+    """Yield a signed file, with a notice if it is a script: it is not executable."""
     yield Taken(("files", target), service.project.relative(name), at)
-    with suppress(OSError):  # told when it is signed
+    with suppress(OSError):  # reported at signing
         if service.project.beside.read(name).startswith(b"#!"):
-            advice = f"where it is started, write its shell first: sh {target}"
+            advice = f"run it through a shell: sh {target}"
             yield Remark(f"{target} is not executable; {advice}", at)
 
 
-def _kept(
-    service: ComposeService, mount: Mount, folder: str, *, is_full: bool
+def _as_volume(
+    service: ComposeService, mount: Mount, folder: str, *, has_content: bool
 ) -> Iterator[Outcome]:
-    """Yield the volume that stands for a folder."""
+    """Yield the volume that replaces a local folder."""
     name = words.name(service.project.relative(folder)) or "folder"
     if any(words.name(each) == name for each in service.project.volumes):
         name = words.name(f"{name}-folder")
-    # Who is to fill it has to be able to write to it.
-    mount = msgspec.structs.replace(mount, is_read_only=False) if is_full else mount
-    yield _taken(mount, name)
+    # The volume must be writable so that the user can copy the content into it.
+    mount = msgspec.structs.replace(mount, is_read_only=False) if has_content else mount
+    yield _volume_field(mount, name)
     yield Volumes(name, folder, mount.at)
-    said = f"{mount.source} is the volume {name!r} of the device, empty at first"
-    if is_full:
-        place = f"{service.project.name}/{service.workload}:{mount.target}"
-        said += f"; fill it with: {shlex.join(('edgectl', 'cp', f'{folder}/.', place))}"
-    yield Remark(said, mount.at)
+    notice = (
+        f"{mount.source} becomes the volume {name!r} on the device and starts empty"
+    )
+    if has_content:
+        dest = f"{service.project.name}/{service.workload}:{mount.target}"
+        command = shlex.join(("edgectl", "cp", f"{folder}/.", dest))
+        notice += f"; fill it with: {command}"
+    yield Remark(notice, mount.at)
 
 
-def _is_signed(service: ComposeService, name: str, found: Mapping[str, int]) -> bool:
-    """Return whether a folder is small text that nobody writes to."""
+def _is_signable(service: ComposeService, name: str, sizes: Mapping[str, int]) -> bool:
+    """Return whether a folder holds only small text files that no service writes."""
     if name in service.project.written:
         return False
-    if len(found) > FILES or sum(found.values()) > FILES_MAX:
+    if len(sizes) > FILES or sum(sizes.values()) > FILES_MAX:
         return False
-    if max(found.values()) > FILE_MAX:
+    if max(sizes.values()) > FILE_MAX:
         return False
     try:
-        for file in found:
+        for file in sizes:
             content = service.project.beside.read(posixpath.join(name, file))
             if "\0" in content.decode():
                 return False
@@ -313,20 +322,20 @@ def _tmpfs_volume(at: Spot) -> Taken:
     if target is None:
         raise at.error("cannot mount this without `target`")
     size = options.get("size") if options is not None else None
-    after = f":size={words.size(size)}" if size is not None else ""
-    return Taken(("tmpfs", NEXT), f"{posixpath.normpath(target.text())}{after}", at)
+    suffix = f":size={words.size(size)}" if size is not None else ""
+    return Taken(("tmpfs", NEXT), f"{posixpath.normpath(target.text())}{suffix}", at)
 
 
 def _tmpfs(at: Spot) -> str:
-    """Return ``/run:size=64m,uid=1000`` as a manifest has it."""
+    """Convert ``/run:size=64m,uid=1000`` to manifest syntax."""
     target, _, options = at.text().partition(":")
-    said = dict(each.partition("=")[::2] for each in options.split(",") if each)
-    kept = []
-    if "size" in said and not said["size"].endswith("%"):
-        node = msgspec.structs.replace(at.node, text=said["size"])
-        kept.append(f"size={words.size(Spot(node=node, path=at.path))}")
-    if "mode" in said and "uid" not in said:  # nobody else could use it otherwise
-        kept.append(f"mode={said['mode'][-4:]}")
-    kept += ["exec"] if "exec" in said else []
+    settings = dict(each.partition("=")[::2] for each in options.split(",") if each)
+    result = []
+    if "size" in settings and not settings["size"].endswith("%"):
+        node = msgspec.structs.replace(at.node, text=settings["size"])
+        result.append(f"size={words.size(Spot(node=node, path=at.path))}")
+    if "mode" in settings and "uid" not in settings:  # else it locks that uid out
+        result.append(f"mode={settings['mode'][-4:]}")
+    result += ["exec"] if "exec" in settings else []
     path = posixpath.normpath(target)
-    return f"{path}:{','.join(kept)}" if kept else path
+    return f"{path}:{','.join(result)}" if result else path

@@ -1,4 +1,4 @@
-"""How Compose writes names, sizes, durations and command lines, as a manifest has them.
+"""Converts Compose names, sizes, durations and commands to manifest syntax.
 
 Source: Compose specification, "Extension" (byte values, durations).
 """
@@ -12,35 +12,35 @@ from edge.names import LABEL_MAX
 
 _SIZE = re.compile(r"(\d{1,18}(?:\.\d{1,6})?) ?([bkmgt]?)(?:i?b)?", re.IGNORECASE)
 _UNITS = {"": 1, "b": 1, "k": 2**10, "m": 2**20, "g": 2**30, "t": 2**40}
-_WHOLE = {"GiB": 2**30, "MiB": 2**20, "KiB": 2**10, "GB": 10**9, "MB": 10**6}
+_OUTPUT_UNITS = {"GiB": 2**30, "MiB": 2**20, "KiB": 2**10, "GB": 10**9, "MB": 10**6}
 _SPAN = re.compile(r"(\d{1,9}(?:\.\d{1,9})?)(us|µs|ms|s|m|h)")
 _SECONDS = {"us": 1e-6, "µs": 1e-6, "ms": 1e-3, "s": 1.0, "m": 60.0, "h": 3600.0}
 _NO_NAME = re.compile(r"[^a-z0-9]+")
 
 
 def name(text: str) -> str:
-    """Return a text as a name: ``My_App`` is ``my-app``; "" where nothing is left."""
+    """Convert text to a valid name: ``My_App`` → ``my-app``; "" if nothing remains."""
     return _NO_NAME.sub("-", text.lower()).strip("-")[:LABEL_MAX].rstrip("-")
 
 
-def size(spot: Spot) -> str:
-    """Return a size: ``256m`` is ``"256MiB"``, and 500000000 ``"500MB"``."""
-    match = _SIZE.fullmatch(spot.text().strip())
+def size(at: Spot) -> str:
+    """Convert a size: ``256m`` → ``"256MiB"``, 500000000 → ``"500MB"``."""
+    match = _SIZE.fullmatch(at.text().strip())
     if match is None:
-        raise spot.wrong('write a size such as "256m" or "1g"')
+        raise at.wrong('write a size such as "256m" or "1g"')
     count = int(Decimal(match[1]) * _UNITS[match[2].lower()])
-    for word, unit in _WHOLE.items():
+    for suffix, unit in _OUTPUT_UNITS.items():
         if count % unit == 0:
-            return f"{count // unit}{word}"
+            return f"{count // unit}{suffix}"
     return f"{count // 1000}.{count % 1000:03}KB"
 
 
-def duration(spot: Spot) -> str:
-    """Return a duration: ``1m30s`` is ``"90s"``."""
-    text = spot.text().strip()
+def duration(at: Spot) -> str:
+    """Convert a duration: ``1m30s`` → ``"90s"``."""
+    text = at.text().strip()
     parts = list(_SPAN.finditer(text))
     if "".join(part[0] for part in parts) != text or not parts:
-        raise spot.wrong('write a duration such as "30s" or "1m30s"')
+        raise at.wrong('write a duration such as "30s" or "1m30s"')
     seconds = sum(float(part[1]) * _SECONDS[part[2]] for part in parts)
     if seconds and seconds % 3600 == 0:
         return f"{seconds / 3600:.0f}h"
@@ -49,11 +49,11 @@ def duration(spot: Spot) -> str:
     return f"{seconds * 1000:.0f}ms" if seconds % 1 else f"{seconds:.0f}s"
 
 
-def command(spot: Spot) -> list[str]:
-    """Return a command line as a list; a text is split as a shell would."""
-    if not spot.is_text:
-        return [each.text() for each in spot.items()]
+def command(at: Spot) -> list[str]:
+    """Return a command as a list of arguments; a string is split as by a shell."""
+    if not at.is_text:
+        return [each.text() for each in at.items()]
     try:
-        return shlex.split(spot.text())
+        return shlex.split(at.text())
     except ValueError as error:
-        raise spot.wrong("a quotation mark in it is not closed") from error
+        raise at.wrong("a quotation mark in it is not closed") from error

@@ -1,4 +1,4 @@
-"""A Compose file as the manifest that it becomes, with its own places in errors."""
+"""Loads a Compose file as a manifest; errors point into the Compose file."""
 
 import os
 from collections.abc import Callable, Iterator
@@ -20,46 +20,46 @@ from edge.manifest.reading import TEXT_MAX
 from edge.model import FILE_MAX
 
 USUAL = ("compose", "docker-compose", "stdin")
-"""Begin names that say nothing: Compose then takes that of the folder."""
+"""For files whose names start like this, the deployment is named after the folder."""
 SECTION = "services"
 Made = TypeVar("Made")
 
 
-def convert(text: str, file: str, beside: Beside, picked: Picked) -> Converted:
-    """Return the manifest for a Compose file; raise `ManifestError`, also its own."""
+def convert(text: str, file: str, files: Beside, options: Picked) -> Converted:
+    """Convert a Compose file and validate the result; raise `ManifestError`."""
     stem = Path(file).name.partition(".")[0]
     name = Path(file).resolve().parent.name if stem.startswith(USUAL) else stem
-    asked = Asked(file=file, name=name, environment=dict(os.environ), picked=picked)
-    found = project.convert(text, asked, beside)
-    written = toml.manifest(found.content)
-    if (size := len(written.encode())) > TEXT_MAX:
+    request = Asked(file=file, name=name, environment=dict(os.environ), picked=options)
+    result = project.convert(text, request, files)
+    manifest_text = toml.manifest(result.content)
+    if (size := len(manifest_text.encode())) > TEXT_MAX:
         problem = f"cannot use this: with its env files it converts to {size} bytes"
         advice = "mount large settings as files instead"
         raise ManifestError(f"{problem}, at most {TEXT_MAX}; {advice}", file=file)
-    _told(found, lambda: manifest.parse(written, file=file))
-    remarks = (*found.remarks, *_unread(file))
-    return msgspec.structs.replace(found, remarks=remarks)
+    _with_compose_errors(result, lambda: manifest.parse(manifest_text, file=file))
+    remarks = (*result.remarks, *_override_notices(file))
+    return msgspec.structs.replace(result, remarks=remarks)
 
 
-def read(text: str, file: str, beside: Beside, picked: Picked) -> Manifest:
-    """Return a Compose file as a manifest with its files; say what became otherwise."""
-    found = convert(text, file, beside, picked)
-    for each in found.remarks:
-        terminal.tell(each)
+def read(text: str, file: str, files: Beside, options: Picked) -> Manifest:
+    """Return a Compose file as a manifest with its files, and print the notices."""
+    result = convert(text, file, files, options)
+    for item in result.remarks:
+        terminal.tell(item)
     folder = Path(file).parent
 
-    def near(name: str) -> bytes:
-        known = found.files.get(name)
-        return beside.read(str(folder / name)) if known is None else known.encode()
+    def read_file(name: str) -> bytes:
+        known = result.files.get(name)
+        return files.read(str(folder / name)) if known is None else known.encode()
 
-    def whole() -> Manifest:
-        written = manifest.parse(toml.manifest(found.content), file=file)
-        return manifest.with_files(written, near)
+    def parse_with_files() -> Manifest:
+        written = manifest.parse(toml.manifest(result.content), file=file)
+        return manifest.with_files(written, read_file)
 
-    written = _told(found, whole)
-    drafts = tuple(_placed(each, found) for each in written.workloads)
-    given = {each.name: _value(each, beside) for each in found.secrets}
-    optional = frozenset(each.name for each in found.secrets if each.is_optional)
+    written = _with_compose_errors(result, parse_with_files)
+    drafts = tuple(_with_compose_lines(item, result) for item in written.workloads)
+    given = {item.name: _secret_value(item, files) for item in result.secrets}
+    optional = frozenset(item.name for item in result.secrets if item.is_optional)
     return replace(
         written,
         workloads=drafts,
@@ -69,21 +69,21 @@ def read(text: str, file: str, beside: Beside, picked: Picked) -> Manifest:
     )
 
 
-def _unread(file: str) -> Iterator[str]:
-    """Yield a remark on the file by which Compose would change this one."""
+def _override_notices(file: str) -> Iterator[str]:
+    """Yield a notice for an override file, which Compose would merge automatically."""
     path = Path(file)
     for suffix in (".yaml", ".yml") if path.suffix else ():
         other = path.with_name(f"{path.stem}.override{suffix}")
         if os.path.lexists(other):
-            yield f"{other} is not read: put what it says into {path.name}"
+            yield f"{other} is ignored: merge its content into {path.name}"
 
 
-def _value(secret: SecretSource, beside: Beside) -> bytes:
-    """Return a secret that a Compose file names or has in itself."""
+def _secret_value(secret: SecretSource, files: Beside) -> bytes:
+    """Return a secret's value, from its file or its inline text."""
     if not secret.file:
         return secret.text.encode()
     try:
-        content = beside.read(secret.file)
+        content = files.read(secret.file)
     except OSError as error:
         why = error.strerror or error
         raise secret.at.error(f"cannot read {secret.file}: {why}") from error
@@ -93,18 +93,18 @@ def _value(secret: SecretSource, beside: Beside) -> bytes:
     return content
 
 
-def _told(found: Converted, make: Callable[[], Made]) -> Made:
-    """Have an error of the manifest name the place in the Compose file."""
+def _with_compose_errors(result: Converted, make: Callable[[], Made]) -> Made:
+    """Call ``make``, and relocate a manifest error to the Compose file."""
     try:
         return make()
     except ManifestError as error:
-        raise found.error(error) from error
+        raise result.error(error) from error
 
 
-def _placed(draft: Draft, found: Converted) -> Draft:
-    """Return a workload that knows its lines in the Compose file."""
+def _with_compose_lines(draft: Draft, result: Converted) -> Draft:
+    """Return a workload with the line numbers of the Compose file."""
     image, ports = (
-        found.places.get(("workload", draft.name, key)) for key in ("image", "ports")
+        result.places.get(("workload", draft.name, key)) for key in ("image", "ports")
     )
     return replace(
         draft,

@@ -69,9 +69,9 @@ services:
     assert list(converted(text).content["workload"]) == ["web"]
     both = converted(text, profiles=frozenset({"manual"}))
     assert list(both.content["workload"]) == ["web", "tool"]
-    with pytest.raises(ManifestError, match="cannot run no service at all"):
+    with pytest.raises(ManifestError, match="cannot deploy without a service"):
         converted(text, without=frozenset({"web"}))
-    with pytest.raises(ManifestError, match=r"cannot leave out 'x': .* tool, web"):
+    with pytest.raises(ManifestError, match=r"cannot exclude 'x': .* tool, web"):
         converted(text, without=frozenset({"x"}))
 
 
@@ -122,7 +122,7 @@ def test_services_stay_together_on_one_device(more, is_together):
     found = converted(text)
     parse(found)
     assert found.content["together"] == is_together
-    assert any("share no volume" in each for each in found.remarks) != is_together
+    assert any("are not shared" in each for each in found.remarks) != is_together
     said = converted(f"x-edge: {{together: false}}\n{text}")
     assert said.content["together"] is False
 
@@ -156,7 +156,7 @@ def test_what_sets_compose_itself_is_named():
     """Half of a home server may stand in the files that it lists."""
     files = {".env": "COMPOSE_FILE=compose.yaml:more.yaml\nCOMPOSE_PROFILES="}
     (told,) = converted(ONE, files).remarks
-    assert told == "left out: COMPOSE_FILE: name further files under `include`"
+    assert told == "ignored: COMPOSE_FILE: list further files under `include`"
 
 
 def test_a_name_in_other_letters_is_told_which_to_use():

@@ -17,8 +17,8 @@ services:
         converted(text)
     lines = str(found.value).split("\n")
     assert len(lines) == 3
-    assert "cannot fill in TAG: write TAG=… into the file .env" in lines[0]
-    assert "cannot fill in KEY (see the manual)" in lines[1]
+    assert "TAG is not set: add TAG=… to the .env file" in lines[0]
+    assert "KEY is not set (see the manual)" in lines[1]
     assert "cannot publish port 80" in lines[2]
 
 

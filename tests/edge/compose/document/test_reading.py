@@ -71,12 +71,12 @@ def test_each_part_knows_its_line():
     ("text", "line", "problem"),
     [
         ("a: 1\nb: 2\na: 3", 3, '"a" twice, it is in line 1 already'),
-        ("a:\n\tb: 1", 2, "a tab stands where the line begins"),
+        ("a:\n\tb: 1", 2, "the line is indented with a tab"),
         ("a: @b", 1, 'quote a value that begins with "@"'),
         ("```yaml\na: b\n```", 1, "leave out the marks of the code block"),
         ("a:\n  b:\xa02\n  c: 3", 3, "(U+00A0) only looks right there"),
-        ("a: *b", 1, "cannot find &b"),
-        ("a: &a [*a]", 1, "inside of itself"),
+        ("a: *b", 1, "cannot find anchor &b"),
+        ("a: &a [*a]", 1, "inside its own anchor"),
         ("a: 1\n---\nb: 2", 2, "a second document"),
         ("", 0, "an empty file"),
         ("a: b: c", 1, "cannot read this as YAML"),
@@ -113,7 +113,7 @@ def test_what_grows_without_end_is_refused():
 
 def test_a_large_file_is_refused_at_once():
     """Before any of it is parsed."""
-    with pytest.raises(ManifestError, match="at most 262144"):
+    with pytest.raises(ManifestError, match="is 262144"):
         reading.load("{" * 2_000_000, "a.yaml")
 
 

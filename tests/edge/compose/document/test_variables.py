@@ -87,7 +87,9 @@ def test_a_raw_file_is_taken_as_it_stands():
 
 def test_a_password_with_a_dollar_sign_is_not_cut():
     """Compose would make it shorter, and say so where nobody looks."""
-    with pytest.raises(ManifestError, match=r"^\.env:2: cannot fill in word, .* '…'"):
+    with pytest.raises(
+        ManifestError, match=r"^\.env:2: cannot substitute word, .* '…'"
+    ):
         variables.read_file("A=1\nP=pass$word\n", ".env", {})
 
 

@@ -36,9 +36,9 @@ def test_configs_are_files_and_secrets_are_sealed():
 
 def test_what_is_attached_has_to_be_somewhere():
     """A name without a source is a typing error."""
-    with pytest.raises(ManifestError, match="cannot find 'a' at the end of the file"):
+    with pytest.raises(ManifestError, match="'a' at the top level"):
         converted("services: {web: {image: a.b/c, secrets: [a]}}")
-    with pytest.raises(ManifestError, match="cannot fill in TOKEN"):
+    with pytest.raises(ManifestError, match="cannot read TOKEN"):
         converted(TEXT)
 
 

@@ -16,7 +16,7 @@ def test_a_key_has_one_fate():
 def test_what_is_left_out_is_said_in_one_line():
     """Nobody reads twenty."""
     told = remarks("labels: {a: b}\ntty: true\nlogging: {driver: none}")
-    assert told == "left out: labels, logging, tty"
+    assert told == "ignored: labels, logging, tty"
 
 
 def test_an_unknown_key_is_refused_with_the_one_that_is_meant():
@@ -25,13 +25,15 @@ def test_an_unknown_key_is_refused_with_the_one_that_is_meant():
         ManifestError, match='key "enviroment": did you mean environment'
     ):
         service("enviroment: {A: 1}")
-    with pytest.raises(ManifestError, match="name the volumes under `volumes`"):
+    with pytest.raises(ManifestError, match="list the volumes under `volumes`"):
         service("volumes_from: [db]")
 
 
 def test_a_name_server_is_left_out_with_the_reason():
     """Another one would not know the other services."""
-    assert "left out: dns (web): it asks its device" in remarks("dns: 192.0.2.1")
+    assert "ignored: dns (web): containers use the device's DNS" in remarks(
+        "dns: 192.0.2.1"
+    )
 
 
 def test_what_is_left_of_a_key_that_is_taken_is_said_as_well():
@@ -41,6 +43,6 @@ def test_what_is_left_of_a_key_that_is_taken_is_said_as_well():
         "\nsecurity_opt: ['apparmor:unconfined', 'no-new-privileges:true']"
     )
     assert told == (
-        "left out: deploy.placement, deploy.resources.reservations,"
+        "ignored: deploy.placement, deploy.resources.reservations,"
         " security_opt apparmor:unconfined"
     )

@@ -74,4 +74,4 @@ def test_settings_of_the_kernel():
     assert service(lines)["sysctls"] == {"net.ipv4.ip_forward": "1"}
     lines += "\nnetwork_mode: host"
     assert "sysctls" not in service(lines)
-    assert "those of the device" in remarks(lines)
+    assert "set them on the device" in remarks(lines)

@@ -38,7 +38,7 @@ def test_a_port_is_published(port, published):
         ("a:b", 'write "8080:80"'),
         ("{published: 80}", "without `target`"),
         ("80:80/sctp", "services.web.ports"),
-        ("99999:80", "a port is from 1 to 65535"),
+        ("99999:80", "a port must be from 1 to 65535"),
     ],
 )
 def test_a_port_that_cannot_be_published_says_what_to_write(port, advice):
@@ -70,7 +70,7 @@ def test_the_device_s_own_network_needs_no_ports():
         False,
         False,
     )
-    assert "with network_mode host they are open" in remarks(lines)
+    assert "with network_mode host all ports are open" in remarks(lines)
 
 
 def test_a_shared_network_is_refused():

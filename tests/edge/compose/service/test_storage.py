@@ -29,7 +29,7 @@ def test_a_folder_with_data_says_how_to_fill_it():
     """Nothing on a device is what nobody put there."""
     files = {"radio/db.bin": "x"}
     told = remarks("volumes: ['./radio:/app/data']", files)
-    assert "'radio' of the device, empty at first" in told
+    assert "'radio' on the device and starts empty" in told
     assert "edgectl cp radio/. shop/web:/app/data" in told
 
 
@@ -60,7 +60,7 @@ def test_a_file_that_is_not_there_is_still_one():
 @pytest.mark.parametrize("path", ["/var/run/docker.sock", "/run/docker.sock"])
 def test_docker_itself_is_refused(path):
     """A device has Podman, and gives it to nobody."""
-    with pytest.raises(ManifestError, match="leave it out with --without web"):
+    with pytest.raises(ManifestError, match="exclude the service with --without web"):
         service(f"volumes: ['{path}:/var/run/docker.sock:ro']")
 
 
@@ -68,7 +68,7 @@ def test_what_a_container_has_already_is_left_out():
     """The clock's files, and the kernel's."""
     lines = "volumes: ['/etc/localtime:/etc/localtime:ro', '/sys:/sys']"
     assert "volumes" not in service(lines)
-    assert "the variable TZ sets the time zone" in remarks(lines)
+    assert "set the time zone with the TZ variable" in remarks(lines)
 
 
 def test_a_device_among_the_volumes_is_one():
@@ -94,7 +94,7 @@ volumes:
 
 def test_two_folders_are_never_one_volume():
     """Their names would say so."""
-    with pytest.raises(ManifestError, match="cannot tell a_b and a-b apart"):
+    with pytest.raises(ManifestError, match="a_b and a-b get the same volume name"):
         service("volumes: ['./a_b:/x', './a-b:/y']")
 
 
@@ -146,7 +146,7 @@ services:
 )
 def test_a_folder_inside_of_another_is_cut_out_of_it(volumes, is_told):
     """What one writes, the other never sees; only the device's own stay as they are."""
-    assert ("is no part of ." in remarks(f"volumes: [{volumes}]")) == is_told
+    assert ("is separate from ." in remarks(f"volumes: [{volumes}]")) == is_told
 
 
 @pytest.mark.parametrize("said", ["external: true", "external: {name: a}", "name: a"])
@@ -154,7 +154,7 @@ def test_a_volume_of_others_is_not_here(said):
     """Who wrote this counts on what is in it."""
     text = "services: {web: {image: a.b/c, volumes: ['d:/x']}}\nvolumes: {d: {SAID}}"
     (told,) = converted(text.replace("SAID", said)).remarks
-    assert "d is a volume of this deployment alone, empty at first" in told
+    assert "d is private to this deployment and starts empty" in told
     assert not converted(text.replace("SAID", "external: false")).remarks
 
 

@@ -63,10 +63,10 @@ def test_another_file_that_compose_would_add_is_named(folder, capsys):
     for name in ("compose.yaml", "compose.override.yaml"):
         (folder / name).write_text("services: {web: {image: a.b/c}}")
     manifests.read(folder / "compose.yaml")
-    assert "compose.override.yaml is not read" in capsys.readouterr().err
+    assert "compose.override.yaml is ignored" in capsys.readouterr().err
     (folder / "compose.override.yaml").rename(folder / "compose.override.yml")
     (told,) = manifests.converted(folder / "compose.yaml", ALL).remarks
-    assert "compose.override.yml is not read" in told
+    assert "compose.override.yml is ignored" in told
 
 
 @pytest.mark.parametrize(

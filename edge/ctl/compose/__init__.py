@@ -1,1 +1,0 @@
-"""Open this to change how `edgectl` takes a Compose file for a manifest."""
