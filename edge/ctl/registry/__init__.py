@@ -1,1 +1,1 @@
-"""Open this to change how images are looked up, and whose logins are used for it."""
+"""Looks up images in container registries, and finds the logins for them."""

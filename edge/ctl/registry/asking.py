@@ -1,7 +1,7 @@
-"""Registries asked in the background, while the hub is asked in front.
+"""Queries registries in background threads while the main thread talks to the hub.
 
-No registry holds a command up for long: what is not there in time is an error, and the
-thread ends with the program.
+No registry can block a command for long: a late answer is an error, and the thread ends
+with the program.
 """
 
 import os
@@ -26,46 +26,46 @@ from edge.registry import access as accesses
 from edge.registry import mirrors
 from edge.registry.access import ANYBODY, Access
 
-ANSWER_WITHIN = 300.0  # seconds for all images of a manifest; a slow line takes ten
-VOLUMES_WITHIN = 30.0  # seconds for their configurations; a deploy goes on without
+ANSWER_WITHIN = 300.0  # seconds for all images of a manifest; a slow link takes ten
+VOLUMES_WITHIN = 30.0  # seconds for image configs; a deploy continues without
 LOCAL = frozenset({"localhost", "127.0.0.1", "::1"})
-"""No other address of this machine: a network can give that to somebody else."""
+"""Only loopback: the network could give any other local address to another host."""
 Resolved = dict[str, Image | ManifestError]
-"""What people wrote → the image, or why it cannot be used."""
+"""Image name as written → the image, or the reason why it cannot be used."""
 Found = TypeVar("Found")
 
 
 class Task(threading.Thread, Generic[Found]):
-    """A function that runs beside the command; nobody waits for it at the end."""
+    """Runs a function in a daemon thread, which does not delay the program's exit."""
 
     def __init__(self, work: Callable[[], Found]) -> None:
-        """Begin at once."""
+        """Start the thread immediately."""
         super().__init__(name="registry", daemon=True)
         self._work = work
-        self._found: list[Found] = []
-        self._trouble: Exception | None = None
+        self._results: list[Found] = []
+        self._error: Exception | None = None
         self.start()
 
     def run(self) -> None:
-        """Work, and keep the result or the error for `answer`."""
+        """Call the function, and store its result or exception for `result`."""
         try:
-            self._found.append(self._work())
-        except Exception as error:  # noqa: BLE001 - `answer` raises it where it counts
-            self._trouble = error
+            self._results.append(self._work())
+        except Exception as error:  # noqa: BLE001 - re-raised in the caller's thread
+            self._error = error
 
     def answer(self, within: float = ANSWER_WITHIN) -> Found:
         """Wait for the result; raise what the function raised, or `TemporaryError`."""
         self.join(within)
-        if self._trouble is not None:
-            raise self._trouble
-        if not self._found:
-            problem = f"cannot ask the registry: no answer in {within:.0f} s"
-            raise TemporaryError(f"{problem}; try again later, or from another line")
-        return self._found[0]
+        if self._error is not None:
+            raise self._error
+        if not self._results:
+            problem = f"cannot reach the registry: no answer in {within:.0f} s"
+            raise TemporaryError(f"{problem}; try again later, or from another network")
+        return self._results[0]
 
 
 class Desk:
-    """Where images are looked up: with what this machine knows, or a fleet does."""
+    """Looks up images, using this machine's registry logins or those of the fleet."""
 
     def __init__(
         self,
@@ -74,16 +74,16 @@ class Desk:
         environment: Mapping[str, str] = os.environ,
         mirrored: Mapping[str, Access] | None = None,
     ) -> None:
-        """``insecure`` are registries that may be asked without TLS.
+        """``insecure`` lists the registries that may be accessed without TLS.
 
-        ``mirrored`` has the mirrors that are asked before a registry, by its name.
+        ``mirrored`` maps a registry's name to the mirror that is tried first.
         """
-        self._remembered = Remembered(folder)
+        self._cache = Remembered(folder)
         self._insecure = frozenset(insecure)
         self._mirrors = mirrored or {}
         self._logins = Logins(environment)
         self.special: set[str] = set()
-        """Images whose registries were not entered as anybody may enter them."""
+        """Images whose registry needed a login or other non-default access settings."""
 
     def images(
         self,
@@ -91,39 +91,40 @@ class Desk:
         wanted: Callable[[], Collection[str]] = lambda: USUAL,
         fleet: Mapping[str, Access] | None = None,
     ) -> Task[Resolved]:
-        """Begin to look images up; ``fleet`` has logins by place that come first.
+        """Start resolving images; the logins in ``fleet`` override local ones.
 
-        ``wanted`` returns the architectures to read them for; it may wait.
+        ``wanted`` returns the architectures to resolve; it may block.
         """
-        return Task(lambda: self._images(names, wanted, self._entrance(fleet or {})))
+        return Task(lambda: self._images(names, wanted, self._finder(fleet or {})))
 
     def layers(
         self, wanted: Iterable[tuple[str, str]], fleet: Mapping[str, Access]
     ) -> dict[str, dict[str, int] | None]:
-        """Return manifest digest → its layers, for pairs of image's name and digest.
+        """Return manifest digest → layer sizes, for (image name, digest) pairs.
 
-        None where the registry does not say in time: a plan goes on without.
+        The value is None if the registry does not answer in time; a plan continues
+        without it.
         """
         pairs = tuple(wanted)
-        found: dict[str, dict[str, int] | None] = {each: None for _, each in pairs}
+        sizes: dict[str, dict[str, int] | None] = {each: None for _, each in pairs}
         with suppress(TemporaryError):
-            Task(lambda: self._layers(pairs, found, self._entrance(fleet))).answer()
-        return dict(found)
+            Task(lambda: self._layers(pairs, sizes, self._finder(fleet))).answer()
+        return dict(sizes)
 
     def exposed(
         self, wanted: Iterable[tuple[str, str]], fleet: Mapping[str, Access]
     ) -> Mapping[str, tuple[str, ...]]:
-        """Return image ID → the ports that the image names, for pairs of name and ID.
+        """Return image ID → exposed ports, for (image name, image ID) pairs.
 
-        Raises `TemporaryError` where a registry does not say.
+        Raises `TemporaryError` if a registry does not answer.
         """
         pairs = tuple(wanted)
 
         def ask() -> dict[str, tuple[str, ...]]:
-            lookup = Lookup(self._entrance(fleet), self._remembered)
-            found = {each: lookup.exposed(name, each) for name, each in pairs}
+            lookup = Lookup(self._finder(fleet), self._cache)
+            ports = {each: lookup.exposed(name, each) for name, each in pairs}
             lookup.close()
-            return found
+            return ports
 
         return Task(ask).answer()
 
@@ -131,7 +132,7 @@ class Desk:
         """Return image ID → `VOLUME` paths, for the images whose config is cached."""
         paths = {}
         for image_id in image_ids:
-            if (body := self._remembered.get(image_id)) is not None:
+            if (body := self._cache.get(image_id)) is not None:
                 with suppress(EdgeError):
                     paths[image_id] = indexes.volume_paths(body)
         return paths
@@ -147,7 +148,7 @@ class Desk:
         missing = [each for each in wanted if each not in paths]
 
         def ask() -> None:
-            with closing(Lookup(self._entrance(fleet), self._remembered)) as lookup:
+            with closing(Lookup(self._finder(fleet), self._cache)) as lookup:
                 for image_id in missing:
                     with suppress(EdgeError):
                         paths[image_id] = lookup.volumes(wanted[image_id], image_id)
@@ -158,36 +159,36 @@ class Desk:
         return dict(paths)
 
     def lacks_disk(self, image: Image, fleet: Mapping[str, Access]) -> bool:
-        """Return whether an image is known to have no disk of a virtual machine."""
+        """Return whether an image is known to contain no virtual machine disk."""
 
         def ask() -> bool:
-            with closing(Lookup(self._entrance(fleet), self._remembered)) as lookup:
+            with closing(Lookup(self._finder(fleet), self._cache)) as lookup:
                 return lookup.lacks_disk(image.reference, image.platforms[0].manifest)
 
         return Task(ask).answer()
 
     def enter(self, registry: str, repository: str) -> Access:
-        """Return how this machine enters a registry, and its mirror if it has one."""
-        access = self._enter(registry, repository)
+        """Return this machine's access settings for a registry and its mirror."""
+        access = self._direct_access(registry, repository)
         known = self._mirrors.get(registry)
         if known is None:
             return access
         host, _, folder = known.registry.partition("/")
-        login = self._enter(host, f"{folder}/{repository}".strip("/"))
+        login = self._direct_access(host, f"{folder}/{repository}".strip("/"))
         login = msgspec.structs.replace(
             login, ca=login.ca or known.ca, is_plain=login.is_plain or known.is_plain
         )
         return mirrors.behind(access, known.registry, login)
 
-    def _enter(self, registry: str, repository: str) -> Access:
+    def _direct_access(self, registry: str, repository: str) -> Access:
         access = self._logins.find(registry, repository)
         is_local = urlsplit(f"//{registry}").hostname in LOCAL
         if registry in self._insecure or (is_local and not access.ca):
             return msgspec.structs.replace(access, is_plain=True)
         return access
 
-    def _entrance(self, fleet: Mapping[str, Access]) -> Entrance:
-        def entrance(registry: str, repository: str) -> Access:
+    def _finder(self, fleet: Mapping[str, Access]) -> Entrance:
+        def find_access(registry: str, repository: str) -> Access:
             image = f"{registry}/{repository}"
             access = accesses.chosen(image, fleet.get)
             access = access or self.enter(registry, repository)
@@ -195,46 +196,46 @@ class Desk:
                 self.special.add(image)
             return access
 
-        return entrance
+        return find_access
 
     def _images(
         self,
         names: Mapping[str, Reference],
         wanted: Callable[[], Collection[str]],
-        way: Entrance,
+        find_access: Entrance,
     ) -> Resolved:
-        """Raises `TemporaryError` when a registry cannot be asked."""
-        lookup, found = Lookup(way, self._remembered), Resolved()
+        """Resolve the images; raise `TemporaryError` if a registry is unreachable."""
+        lookup, resolved = Lookup(find_access, self._cache), Resolved()
         try:
             for text, reference in names.items():
                 try:
                     lookup.begin(reference)
                 except ManifestError as error:
-                    found[text] = error
+                    resolved[text] = error
             architectures = wanted()
-            for text in [each for each in names if each not in found]:
+            for text in [each for each in names if each not in resolved]:
                 try:
-                    found[text] = lookup.image(names[text], architectures)
+                    resolved[text] = lookup.image(names[text], architectures)
                 except ManifestError as error:
-                    found[text] = error
+                    resolved[text] = error
         finally:
             lookup.close()
-        return found
+        return resolved
 
     def _layers(
         self,
         wanted: Iterable[tuple[str, str]],
-        found: dict[str, dict[str, int] | None],
-        way: Entrance,
+        sizes: dict[str, dict[str, int] | None],
+        find_access: Entrance,
     ) -> None:
-        lookup, silent = Lookup(way, self._remembered), set[str]()
+        lookup, unreachable = Lookup(find_access, self._cache), set[str]()
         for name, digest in wanted:
             registry = name.partition("/")[0]
             try:
-                if registry not in silent:
-                    found[digest] = lookup.layers(name, digest)
+                if registry not in unreachable:
+                    sizes[digest] = lookup.layers(name, digest)
             except TemporaryError:
-                silent.add(registry)
+                unreachable.add(registry)
             except EdgeError:
                 continue
         lookup.close()

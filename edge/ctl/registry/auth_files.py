@@ -1,9 +1,9 @@
-"""The login that an image needs, out of the files that Podman and Docker keep.
+"""Finds an image's registry login in Podman's and Docker's auth files.
 
-Within a file, as Podman has it: the registry's own helper, then the longest key that
-begins the image's name (``quay.io/shop/till``, ``quay.io/shop``, ``quay.io``), then old
-spellings of the registry. Docker's helper for all registries comes last.
-Source: containers-auth.json(5), Docker's ``config.json``.
+Within a file the order is Podman's: the registry's credential helper, then the longest
+key that is a prefix of the image name (``quay.io/shop/till``, ``quay.io/shop``,
+``quay.io``), then legacy spellings of the registry. Docker's global credential store
+comes last. Source: containers-auth.json(5), Docker's ``config.json``.
 """
 
 import base64
@@ -18,7 +18,7 @@ from edge.registry.access import DOCKER_HUB, Access
 
 HUB_KEY = "https://index.docker.io/v1/"
 HUB_NAMES = frozenset({DOCKER_HUB, "index.docker.io", "registry-1.docker.io"})
-TOKEN_USER = "<token>"  # noqa: S105 - how a helper says that it gives no password
+TOKEN_USER = "<token>"  # noqa: S105 - the user name that marks an identity token
 
 
 class _Entry(msgspec.Struct, frozen=True):
@@ -29,7 +29,7 @@ class _Entry(msgspec.Struct, frozen=True):
 
 
 class AuthFile(msgspec.Struct, frozen=True, rename="camel"):
-    """What we read of such a file; it may say more, and null for nothing."""
+    """The parts of an auth file that are used; any value may be null."""
 
     auths: dict[str, _Entry | None] | None = None
     cred_helpers: dict[str, str | None] | None = None
@@ -37,71 +37,71 @@ class AuthFile(msgspec.Struct, frozen=True, rename="camel"):
 
 
 class Helper(msgspec.Struct, frozen=True):
-    """A program that knows the login: ``docker-credential-<name>``."""
+    """A credential helper program: ``docker-credential-<name>``."""
 
     name: str
     servers: tuple[str, ...]
-    """What to ask it for, one after the other."""
+    """The server names to query it for, in order."""
 
 
-class _Given(msgspec.Struct, frozen=True):
+class _HelperOutput(msgspec.Struct, frozen=True):
     username: str = msgspec.field(name="Username", default="")
     secret: str = msgspec.field(name="Secret", default="")
 
 
 def read(content: bytes, path: str) -> AuthFile:
-    """Return a file's logins; raise `ConfigError` that names it."""
+    """Parse an auth file; raise a `ConfigError` that names the file."""
     try:
         return msgspec.json.decode(legible.decoded(content) or "{}", type=AuthFile)
     except (msgspec.MsgspecError, ValueError, RecursionError):
-        problem = f"cannot read the logins in {path}: it is not what Podman and Docker"
-        raise ConfigError(f"{problem} write; mend it, or log in anew") from None
+        problem = f"cannot read the logins in {path}: not a valid Podman or Docker"
+        raise ConfigError(f"{problem} auth file; fix it, or log in again") from None
 
 
 def find(file: AuthFile, registry: str, repository: str) -> Access | Helper | None:
-    """Return the login for an image, the program that knows it, or None."""
+    """Return the login for an image, the credential helper that has it, or None."""
     spellings, helpers, auths = _spellings(registry), file.cred_helpers, file.auths
     for server in spellings:
         if name := (helpers or {}).get(server):
             return Helper(name, spellings)
     for key in accesses.places(f"{registry}/{repository}"):
-        if found := _access((auths or {}).get(key)):
-            return found
+        if login := _access((auths or {}).get(key)):
+            return login
     for key, entry in (auths or {}).items():
-        if _host(key) in spellings and (found := _access(entry)):
-            return found
+        if _host(key) in spellings and (login := _access(entry)):
+            return login
     return Helper(file.creds_store, spellings) if file.creds_store else None
 
 
-def given(answer: bytes) -> Access | None:
-    """Return the login that a helper printed."""
+def given(output: bytes) -> Access | None:
+    """Return the login that a credential helper printed, None if it is invalid."""
     try:
-        found = msgspec.json.decode(answer, type=_Given)
+        login = msgspec.json.decode(output, type=_HelperOutput)
     except (msgspec.MsgspecError, UnicodeError, RecursionError):
         return None
-    if found.username == TOKEN_USER:
-        return Access(identity_token=found.secret)
-    return Access(username=found.username, password=found.secret)
+    if login.username == TOKEN_USER:
+        return Access(identity_token=login.secret)
+    return Access(username=login.username, password=login.secret)
 
 
 def _spellings(registry: str) -> tuple[str, ...]:
-    """Return how a registry is called in keys; Docker Hub has an address of old."""
+    """Return a registry's possible auth file keys; Docker Hub has a legacy URL."""
     if registry in HUB_NAMES:
         return (HUB_KEY, *sorted(HUB_NAMES))
     return (registry, f"https://{registry}")
 
 
 def _host(key: str) -> str:
-    """Return the registry that an old key means: ``https://host/v1/``.
+    """Return the registry of a legacy key such as ``https://host/v1/``.
 
-    In a key of today the rest is a folder of images, and the login is for that alone.
+    In a key without a scheme, the path limits the login to those repositories.
     """
     bare = key.removeprefix("https://").removeprefix("http://")
     return bare if bare == key else bare.partition("/")[0]
 
 
 def _access(entry: _Entry | None) -> Access | None:
-    """Return what an entry says; an empty one only says that a helper knows it."""
+    """Return an entry's login; an empty entry only means that a helper has it."""
     if entry is None:
         return None
     if entry.identitytoken:
@@ -117,14 +117,14 @@ def _access(entry: _Entry | None) -> Access | None:
 
 
 def authorities(environment: Mapping[str, str], home: str) -> tuple[str, ...]:
-    """Return where a registry's own CA may be, in a folder of its name."""
+    """Return the ``certs.d`` folders, which hold one CA subfolder per registry."""
     config = environment.get("XDG_CONFIG_HOME") or f"{home}/.config"
     folders = (f"{config}/containers", "/etc/containers", "/etc/docker")
     return tuple(f"{each}/certs.d" for each in folders)
 
 
 def places(environment: Mapping[str, str], home: str, user: int) -> tuple[str, ...]:
-    """Return where such files are, the first that knows a login counts."""
+    """Return the paths of the auth files; the first one with a login wins."""
     if chosen := environment.get("REGISTRY_AUTH_FILE"):
         return (chosen,)
     run = environment.get("XDG_RUNTIME_DIR")

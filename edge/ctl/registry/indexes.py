@@ -1,6 +1,6 @@
-"""What an image's manifests say, and which of them a fleet needs.
+"""Parses OCI image indexes and manifests, and selects the platforms a fleet needs.
 
-Of two entries for one architecture, the one that Podman takes counts.
+If two entries have the same architecture, the one that Podman would pick is used.
 Source: image-spec v1.1; containers/image, platform matching.
 """
 
@@ -17,7 +17,7 @@ from edge.model import Image, PlatformImage, Serve
 from edge.placement import platforms
 
 USUAL = frozenset({"amd64", "arm64", "arm/v7"})
-"""Architectures that are looked up while nobody knows which the fleet will have."""
+"""The architectures to resolve while those of the fleet are unknown."""
 INDEX_TYPES = frozenset(
     {
         "application/vnd.oci.image.index.v1+json",
@@ -25,21 +25,21 @@ INDEX_TYPES = frozenset(
     }
 )
 PREFERRED = {"arm64": ("v8", "")}
-"""Variants that Podman looks for on other processors; elsewhere those without one."""
+"""Podman's variant preference by architecture; elsewhere it prefers no variant."""
 LEAST = 9
-"""The rank of what Podman takes when nothing else is there."""
+"""The rank of an entry that Podman picks only if there is no other."""
 PORT_MAX, SERVED_MAX = 65535, 128
-"""The last port there is, and how many a workload may serve."""
+"""The highest port number, and how many ports a workload may serve."""
 DIGEST = re.compile(r"sha256:[0-9a-f]{64}")
 Shape = TypeVar("Shape", bound=msgspec.Struct)
 
 
-class _Part(msgspec.Struct, frozen=True):
-    """A piece of JSON of a registry; it may say more than we read."""
+class _RegistryJson(msgspec.Struct, frozen=True):
+    """A JSON object from a registry; unknown fields are ignored."""
 
 
-class Platform(_Part, frozen=True):
-    """What an image, or an entry of an index, is for."""
+class Platform(_RegistryJson, frozen=True):
+    """The operating system and architecture of an image or index entry."""
 
     architecture: str = ""
     os: str = "linux"
@@ -47,7 +47,7 @@ class Platform(_Part, frozen=True):
 
     @property
     def name(self) -> str:
-        """Return ``amd64`` or ``arm/v7``; "" for what no Linux device runs."""
+        """Return ``amd64`` or ``arm/v7``; "" if no Linux device can run it."""
         if self.os != "linux" or self.architecture in {"", "unknown"}:
             return ""
         if self.architecture == "arm" and self.variant:
@@ -55,8 +55,8 @@ class Platform(_Part, frozen=True):
         return self.architecture
 
 
-class Entry(_Part, frozen=True, rename="camel"):
-    """What a manifest points to."""
+class Entry(_RegistryJson, frozen=True, rename="camel"):
+    """An OCI descriptor: a reference to a manifest, config or layer."""
 
     digest: str
     media_type: str = ""
@@ -64,8 +64,8 @@ class Entry(_Part, frozen=True, rename="camel"):
     size: int = 0
 
 
-class ManifestText(_Part, frozen=True, rename="camel"):
-    """An index when ``manifests`` is there, an image when ``config`` is."""
+class ManifestText(_RegistryJson, frozen=True, rename="camel"):
+    """An image index if ``manifests`` is set, an image manifest if ``config`` is."""
 
     media_type: str = ""
     config: Entry | None = None
@@ -73,31 +73,31 @@ class ManifestText(_Part, frozen=True, rename="camel"):
     layers: tuple[Entry, ...] = ()
 
 
-class ImageConfig(_Part, frozen=True, rename="pascal"):
-    """What an image says of the program in it."""
+class OciRuntimeConfig(_RegistryJson, frozen=True, rename="pascal"):
+    """The runtime settings in an image's configuration."""
 
     exposed_ports: dict[str, object] | None = None
-    """``5432/tcp`` → nothing."""
+    """The keys are ports such as ``5432/tcp``."""
     volumes: dict[str, object] | None = None
     """The keys are its `VOLUME` paths."""
 
 
-class ConfigText(_Part, frozen=True):
+class ConfigText(_RegistryJson, frozen=True):
     """An image's configuration, whose digest is the image's ID."""
 
-    config: ImageConfig | None = None
+    config: OciRuntimeConfig | None = None
 
 
 def served(known: Iterable[Serve], names: Iterable[str]) -> tuple[Serve, ...]:
-    """Return ports with those that an image names, as many as a workload may have."""
-    found = dict.fromkeys(known)
+    """Add an image's exposed ports to ``known``, up to a workload's limit."""
+    ports = dict.fromkeys(known)
     for name in names:
         number, _, protocol = name.partition("/")
         if number.isdecimal() and 1 <= int(number) <= PORT_MAX:
             port = Serve(port=int(number))
             port = replace(port, protocol="udp") if protocol == "udp" else port
-            found[port] = None
-    return tuple(found)[:SERVED_MAX]
+            ports[port] = None
+    return tuple(ports)[:SERVED_MAX]
 
 
 def volume_paths(body: bytes) -> tuple[str, ...]:
@@ -106,70 +106,72 @@ def volume_paths(body: bytes) -> tuple[str, ...]:
     return tuple(sorted((config.volumes if config else None) or ()))
 
 
-def read(body: bytes, shape: type[Shape]) -> Shape:
-    """Return an answer as data; raise `WireError` for anything else."""
+def read(body: bytes, struct_type: type[Shape]) -> Shape:
+    """Decode a registry response; raise `WireError` if it is invalid."""
     try:
-        return msgspec.json.decode(body, type=shape)
+        return msgspec.json.decode(body, type=struct_type)
     except (msgspec.MsgspecError, UnicodeError, RecursionError) as error:
         raise WireError(f"cannot read the registry's answer: {error}") from error
 
 
 def digest(body: bytes) -> str:
-    """Return what a registry calls these bytes."""
+    """Return the ``sha256:…`` digest by which a registry identifies these bytes."""
     return f"sha256:{hashlib.sha256(body).hexdigest()}"
 
 
 def named(entries: Iterable[Entry]) -> dict[str, Entry]:
-    """Return the entry for each architecture that is there, by its name."""
-    found: dict[str, Entry] = {}
+    """Return the best entry for each architecture, sorted by architecture."""
+    best: dict[str, Entry] = {}
     for entry in entries:
         name = entry.platform.name if entry.platform else ""
-        if name and _rank(entry) < _rank(found.get(name)):
-            found[name] = entry
-    return {name: found[name] for name in sorted(found)}
+        if name and _rank(entry) < _rank(best.get(name)):
+            best[name] = entry
+    return {name: best[name] for name in sorted(best)}
 
 
-def chosen(there: Collection[str], wanted: Collection[str]) -> frozenset[str]:
-    """Return the names that devices of these architectures would run."""
-    return frozenset(each for one in wanted if (each := _served(one, there)))
+def chosen(available: Collection[str], wanted: Collection[str]) -> frozenset[str]:
+    """Return the ``available`` architectures that the ``wanted`` devices would run."""
+    return frozenset(_best_match(each, available) for each in wanted) - {""}
 
 
 def merged(image: Image, known: Iterable[Image], old: Collection[str] = ()) -> Image:
-    """Return an image with what was signed of the same one before.
+    """Merge an image with the platforms already signed for the same digest.
 
-    So nothing changes where nothing did: what was signed stays as it is while it serves
-    every device. Those of the architectures in ``old`` need to be told the image's ID.
+    This avoids needless changes: the signed platforms are kept while they suit every
+    device. Devices with an architecture in ``old`` need the image ID to be signed.
     """
-    there = {each.architecture: each for each in image.platforms}
-    needed = {name for name, each in there.items() if not platforms.is_unread(each)}
+    by_arch = {each.architecture: each for each in image.platforms}
+    needed = {name for name, each in by_arch.items() if not platforms.is_unread(each)}
     for other in known:
         if (other.reference, other.digest) != (image.reference, image.digest):
             continue
         read = {e.architecture for e in other.platforms if not platforms.is_unread(e)}
         if needed <= read | ({e.architecture for e in other.platforms} - {*old}):
             return msgspec.structs.replace(image, platforms=other.platforms)
-        there |= {e.architecture: e for e in other.platforms if e.architecture in read}
-    return msgspec.structs.replace(image, platforms=ordered(there.values()))
+        by_arch |= {
+            e.architecture: e for e in other.platforms if e.architecture in read
+        }
+    return msgspec.structs.replace(image, platforms=ordered(by_arch.values()))
 
 
 def ordered(platforms: Iterable[PlatformImage]) -> tuple[PlatformImage, ...]:
-    """Return them by the names of their architectures."""
+    """Return the platform images sorted by architecture."""
     return tuple(sorted(platforms, key=lambda each: each.architecture))
 
 
-def _served(architecture: str, found: Collection[str]) -> str:
-    """Return which of the names a device of an architecture would run, "" for none."""
-    able = platforms.runs(architecture)
-    return next((name for name in able if name in found), "")
+def _best_match(architecture: str, available: Collection[str]) -> str:
+    """Return which available architecture a device would run, "" for none."""
+    compatible = platforms.runs(architecture)
+    return next((name for name in compatible if name in available), "")
 
 
 def _rank(entry: Entry | None) -> int:
-    """Return how much Podman likes an entry among those of one name, 0 the most."""
+    """Return Podman's preference among entries of one architecture; 0 is the best."""
     if entry is None or entry.platform is None:
         return LEAST
     platform = entry.platform
     if platform.architecture == "arm":
         return 0
-    liked = PREFERRED.get(platform.architecture, ("",))
-    is_liked = platform.variant in liked
-    return liked.index(platform.variant) if is_liked else LEAST
+    preferred = PREFERRED.get(platform.architecture, ("",))
+    is_preferred = platform.variant in preferred
+    return preferred.index(platform.variant) if is_preferred else LEAST

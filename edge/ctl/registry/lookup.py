@@ -1,14 +1,9 @@
-"""Ask registries what images' names stand for, down to the image ID.
+"""Resolves image references to digests and image IDs by the OCI distribution API.
 
-OCI distribution API: a manifest, or an index of one for each architecture. Every byte
-that becomes part of a signed document is checked against the digest it was asked for;
-only the tag itself is the registry's word, and that is what signing pins. What a digest
-stands for is asked for once; the tag by a question that registries do not count.
-
-Whether a layer holds the disk of a virtual machine, from as little of it as tells.
-
-A disk is the first file of its layer as a rule, so gigabytes cost one read. Where that
-cannot be told here, the device finds out and says so.
+A reference leads to a manifest, or to an index with one manifest per architecture.
+Every byte that ends up in a signed document is verified against its digest. Only the
+tag is taken on trust from the registry, and signing pins it. Content is fetched once
+per digest; a tag is checked with a request that registries do not count as a pull.
 """
 
 import io
@@ -48,35 +43,35 @@ from edge.registry.client import Client
 from edge.registry.connection import NoTls
 from edge.registry.mirrors import PullSource
 
-NESTED_MAX = 3  # indexes inside of one another; nobody has seen more than two
-ENTRIES_MAX = 256  # of all indexes of an image together
+NESTED_MAX = 3  # depth of nested indexes; more than two has never been seen
+ENTRIES_MAX = 256  # across all indexes of an image
 Entrance = Callable[[str, str], Access]
-"""Returns how a registry is entered for a repository."""
+"""Returns the access settings for a registry and repository."""
 Found = TypeVar("Found")
-READ_MAX = 64 * 1024 * 1024  # bytes of a layer; the base of a usual image has half
+READ_MAX = 64 * 1024 * 1024  # a typical base layer is half this size
 DISK = re.compile(r"(\.?/)?disk/[^./][^/]*")
 
 
 class NoEntry(ManifestError):  # noqa: N818 - reads as the state it names
-    """A registry wants another login, certificate or encryption than it was given."""
+    """A registry requires a different login, certificate or TLS setting."""
 
     def __init__(self, image: str, problem: str) -> None:
-        """Keep which image it is, without tag: there may be another way in."""
+        """Record the image name without tag, so that another login can be tried."""
         super().__init__(problem)
         self.image = image
 
 
 class Lookup:
-    """Registries asked one after the other, each over a connection that stays."""
+    """Queries registries sequentially, with one persistent connection to each."""
 
-    def __init__(self, entrance: Entrance, remembered: Remembered) -> None:
-        """Connect to nobody yet."""
-        self._entrance = entrance
-        self._remembered = remembered
+    def __init__(self, find_access: Entrance, cache: Remembered) -> None:
+        """No connection is opened until the first query."""
+        self._find_access = find_access
+        self._cache = cache
         self._clients: dict[tuple[str, Access], Client] = {}
-        self._silent: set[str] = set()
-        """Mirrors that cannot be asked: once is enough for a command."""
-        self._tops: dict[Reference, bytes] = {}
+        self._unreachable_mirrors: set[str] = set()
+        """Mirrors that failed; they are not tried again during this command."""
+        self._root_manifests: dict[Reference, bytes] = {}
 
     def close(self) -> None:
         """Close all connections."""
@@ -84,31 +79,31 @@ class Lookup:
             client.close()
 
     def begin(self, reference: Reference) -> None:
-        """Ask what a name stands for now: `image` needs the rest only.
+        """Fetch the manifest or index that a reference points to, ahead of `resolve`.
 
-        Raises what `image` raises.
+        Raises the same errors as `resolve`.
         """
         registry, name = reference.registry, reference.repository
         try:
-            body = self._first(registry, name, lambda found: found.top(reference))
+            body = self._query(registry, name, lambda repo: repo.top(reference))
         except (RequestError, TrustError, TemporaryError) as error:
             raise explained(reference, error) from error
-        self._tops[reference] = body
+        self._root_manifests[reference] = body
 
     def image(self, reference: Reference, wanted: Collection[str]) -> Image:
-        """Return the image a name stands for now, read for architectures ``wanted``.
+        """Resolve a reference, with image IDs for the architectures in ``wanted``.
 
-        For all others it has the digests that its index says. Raises `ManifestError`
-        when the registry has no such image, or another than the digest says, `NoEntry`
-        when it does not let us in, `TemporaryError` when it cannot be asked.
+        Other architectures get only the digests from the index. Raises `ManifestError`
+        if the image is missing or does not match its digest, `RegistryAccessError` if
+        access is denied, and `TemporaryError` if the registry is unreachable.
         """
-        if reference not in self._tops:
+        if reference not in self._root_manifests:
             self.begin(reference)
         registry, name = reference.registry, reference.repository
-        body = self._tops[reference]
+        body = self._root_manifests[reference]
         try:
-            known = self._first(registry, name, lambda at: at.platforms(body, wanted))
-        except _UselessError as error:
+            known = self._query(registry, name, lambda at: at.platforms(body, wanted))
+        except _UnusableImageError as error:
             what = f"{reference.name}:{reference.tag}"
             raise ManifestError(f"cannot run {what}: {error}") from error
         except (RequestError, TrustError, TemporaryError) as error:
@@ -123,73 +118,73 @@ class Lookup:
     def layers(self, name: str, digest: str) -> dict[str, int]:
         """Return digest and compressed size of each layer of one manifest."""
         registry, _, repository = name.partition("/")
-        body = self._first(registry, repository, lambda found: found.manifest(digest))
+        body = self._query(registry, repository, lambda repo: repo.manifest(digest))
         listing = indexes.read(body, ManifestText)
         return {each.digest: max(0, each.size) for each in listing.layers}
 
     def exposed(self, name: str, image_id: str) -> tuple[str, ...]:
-        """Return the ports that an image names: ``5432/tcp``."""
+        """Return the ports that an image exposes, such as ``5432/tcp``."""
         registry, _, repository = name.partition("/")
-        body = self._first(registry, repository, lambda found: found.blob(image_id))
+        body = self._query(registry, repository, lambda repo: repo.blob(image_id))
         config = indexes.read(body, ConfigText).config
         return tuple(sorted((config.exposed_ports if config else None) or ()))
 
     def volumes(self, name: str, image_id: str) -> tuple[str, ...]:
         """Return the `VOLUME` paths that an image declares."""
         registry, _, repository = name.partition("/")
-        body = self._first(registry, repository, lambda found: found.blob(image_id))
+        body = self._query(registry, repository, lambda repo: repo.blob(image_id))
         return indexes.volume_paths(body)
 
     def lacks_disk(self, name: str, digest: str) -> bool:
         """Return whether the layers of one manifest are known to hold no disk."""
         registry, _, repository = name.partition("/")
-        return self._first(registry, repository, lambda found: found.lacks_disk(digest))
+        return self._query(registry, repository, lambda repo: repo.lacks_disk(digest))
 
-    def _first(
-        self, registry: str, name: str, ask: Callable[["_Image"], Found]
+    def _query(
+        self, registry: str, name: str, ask: Callable[["_Repository"], Found]
     ) -> Found:
-        """Return what a mirror says, or the registry where that one does not know."""
-        access = self._entrance(registry, name)
+        """Run a query on the mirrors first, then on the registry if none answers."""
+        access = self._find_access(registry, name)
         *before, itself = mirrors.places(registry, name, access)
         for place in before:
             try:
-                if place.registry not in self._silent:
-                    return ask(self._at(place))
-            except (_UselessError, ManifestError, WireError):
+                if place.registry not in self._unreachable_mirrors:
+                    return ask(self._repository(place))
+            except (_UnusableImageError, ManifestError, WireError):
                 continue
             except EdgeError as error:
-                self._pass_over(place, registry, error)
-        return ask(self._at(itself))
+                self._skip_mirror(place, registry, error)
+        return ask(self._repository(itself))
 
-    def _pass_over(self, mirror: PullSource, registry: str, error: EdgeError) -> None:
-        """Go on without a mirror; say so unless it only lacks the image."""
+    def _skip_mirror(self, mirror: PullSource, registry: str, error: EdgeError) -> None:
+        """Warn and stop using a failed mirror, unless it only lacks the image."""
         if isinstance(error, RequestError) and error.reason == "not-found":
             return
-        self._silent.add(mirror.registry)
-        said = f"cannot use the mirror of {registry}: {error}"
-        terminal.tell(f"edgectl: {said}; going on without")
+        self._unreachable_mirrors.add(mirror.registry)
+        problem = f"cannot use the mirror of {registry}: {error}"
+        terminal.tell(f"warning: {problem}; continuing without it")
 
-    def _at(self, place: PullSource) -> "_Image":
+    def _repository(self, place: PullSource) -> "_Repository":
         key = (place.registry, place.access)
         if key not in self._clients:
             self._clients[key] = Client(*key)
-        return _Image(self._clients[key], place.repository, self._remembered)
+        return _Repository(self._clients[key], place.repository, self._cache)
 
 
-class _UselessError(EdgeError):
-    """An image that cannot be run, as the end of a sentence."""
+class _UnusableImageError(EdgeError):
+    """An image cannot be run; the message is the reason."""
 
 
-class _Image:
-    """One repository, and what is asked about an image in it."""
+class _Repository:
+    """Queries about the images in one repository."""
 
-    def __init__(self, client: Client, repository: str, remembered: Remembered) -> None:
+    def __init__(self, client: Client, repository: str, cache: Remembered) -> None:
         self.repository = repository
         self._client = client
-        self._remembered = remembered
+        self._cache = cache
 
     def top(self, reference: Reference) -> bytes:
-        """Return what a name stands for: by its digest, or by what the tag says now."""
+        """Return the manifest or index for a reference's digest or current tag."""
         if reference.digest:
             return self.manifest(reference.digest)
         try:
@@ -197,15 +192,15 @@ class _Image:
         except Unreachable:
             raise
         except (RequestError, TemporaryError):
-            digest = ""  # without words: the same question with an answer has them
+            digest = ""  # a HEAD response has no error text; the GET below gets it
         if DIGEST.fullmatch(digest):
             return self.manifest(digest)
         body = self._client.manifest(self.repository, reference.tag).body
-        self._remembered.keep(indexes.digest(body), body)
+        self._cache.keep(indexes.digest(body), body)
         return body
 
     def manifest(self, digest: str) -> bytes:
-        """Return the manifest with a digest, from here if it was asked for before."""
+        """Return the manifest with this digest, from the cache if possible."""
         return self._checked(
             digest, lambda: self._client.manifest(self.repository, digest).body
         )
@@ -213,39 +208,39 @@ class _Image:
     def platforms(
         self, body: bytes, wanted: Collection[str]
     ) -> tuple[PlatformImage, ...]:
-        """Return the image for each architecture, with its ID where that is wanted."""
+        """Return the image for each architecture, with its ID if it is ``wanted``."""
         listing = indexes.read(body, ManifestText)
         if listing.manifests is None:
             return (self._single(body, listing),)
         entries = self._entries(listing)
-        found = indexes.named(entries)
-        needed = indexes.chosen(found, wanted)
-        if needed or indexes.chosen(found, USUAL):
+        by_architecture = indexes.named(entries)
+        needed = indexes.chosen(by_architecture, wanted)
+        if needed or indexes.chosen(by_architecture, USUAL):
             return tuple(
                 self._platform(name, each)
                 if name in needed
                 else platforms.unread(name, each.digest)
-                for name, each in found.items()
+                for name, each in by_architecture.items()
             )
-        # An entry that does not say what it is for serves all others.
+        # An entry without a platform is the fallback for all architectures.
         bare = next((each for each in entries if each.platform is None), None)
         if bare is None:
-            raise _UselessError(_missing(entries, {*wanted, *USUAL}))
+            raise _UnusableImageError(_missing(entries, {*wanted, *USUAL}))
         return (self._bare(bare),)
 
     def _entries(self, listing: ManifestText, depth: int = 0) -> list[Entry]:
-        """Return the images of an index and of those inside of it."""
+        """Return the image entries of an index and of its nested indexes."""
         if listing.manifests is not None and listing.config is not None:
             # CVE-2021-41190: readers would disagree about what it is.
-            raise _UselessError("it is an index and an image at once")
-        found: list[Entry] = []
+            raise _UnusableImageError("it is an index and an image at once")
+        entries: list[Entry] = []
         for entry in (listing.manifests or ())[:ENTRIES_MAX]:
             if entry.media_type not in INDEX_TYPES:
-                found.append(entry)
+                entries.append(entry)
             elif depth < NESTED_MAX:
                 inner = indexes.read(self.manifest(entry.digest), ManifestText)
-                found += self._entries(inner, depth + 1)
-        return found[:ENTRIES_MAX]
+                entries += self._entries(inner, depth + 1)
+        return entries[:ENTRIES_MAX]
 
     def _platform(self, name: str, entry: Entry) -> PlatformImage:
         config = indexes.read(self.manifest(entry.digest), ManifestText).config
@@ -261,7 +256,7 @@ class _Image:
         return self._single(body, indexes.read(body, ManifestText))
 
     def _single(self, body: bytes, listing: ManifestText) -> PlatformImage:
-        """Return an image that is not in an index; its config says what it is for."""
+        """Return an image that is not in an index; its config names the platform."""
         config = listing.config
         if config is None or not DIGEST.fullmatch(config.digest):
             raise WireError(f"cannot read image {self.repository}: it has no config")
@@ -273,34 +268,36 @@ class _Image:
         )
 
     def blob(self, digest: str) -> bytes:
-        """Return a small blob with a digest, as `manifest` does."""
+        """Return a small blob by digest, verified and cached like a manifest."""
         return self._checked(
             digest, lambda: self._client.small_blob(self.repository, digest)
         )
 
     def lacks_disk(self, digest: str) -> bool:
-        """Return whether no layer has a disk; each is read only as far as that."""
+        """Return whether no layer contains a disk, reading as little as possible."""
         for layer in reversed(indexes.read(self.manifest(digest), ManifestText).layers):
             with self._client.blob(self.repository, layer.digest) as blob:
                 if may_be_in(blob.read):
                     return False
         return True
 
-    def _checked(self, digest: str, ask: Callable[[], bytes]) -> bytes:
-        kept = self._remembered.get(digest)
-        if kept is not None:
-            return kept
-        body = ask()
+    def _checked(self, digest: str, fetch: Callable[[], bytes]) -> bytes:
+        cached = self._cache.get(digest)
+        if cached is not None:
+            return cached
+        body = fetch()
         if indexes.digest(body) != digest:
             what = f"{self._client.name}/{self.repository}@{digest}"
-            problem = f"cannot use {what}: what came has digest {indexes.digest(body)}"
+            problem = (
+                f"cannot use {what}: the response has digest {indexes.digest(body)}"
+            )
             raise ManifestError(f"{problem}; ask the registry's owner")
-        self._remembered.keep(digest, body)
+        self._cache.keep(digest, body)
         return body
 
 
 def explained(reference: Reference, error: EdgeError) -> EdgeError:
-    """Return what a failure means for who wrote the image's name."""
+    """Convert a registry failure into an error with advice for the user."""
     registry = reference.registry
     image = f"{registry}/{reference.repository}"
     login = f"edgectl registry login {registry}"
@@ -313,27 +310,27 @@ def explained(reference: Reference, error: EdgeError) -> EdgeError:
             problem = f"cannot read {reference.name}: it may not exist, or {error}"
             return NoEntry(image, problem)
         case TrustError() | RequestError(reason="wants-tls"):
-            advice = f"if it has a CA of its own, run `{login} --ca FILE`"
+            advice = f"if it uses a private CA, run `{login} --ca FILE`"
             return NoEntry(image, f"{error}; {advice}")
         case NoTls():
-            advice = f"if it may do without, run `{login} --plain-http`"
+            advice = f"to allow plain HTTP, run `{login} --plain-http`"
             return NoEntry(image, f"{error}; {advice}")
         case Unreachable():
-            problem = f"cannot ask registry {registry}: {error}; is it up?"
+            problem = f"cannot reach registry {registry}: {error}; is it up?"
             return TemporaryError(problem)
     return error
 
 
 def _missing(entries: Iterable[Entry], wanted: Collection[str]) -> str:
-    """Return why an index is of no use to a fleet."""
+    """Return why an index has no image for the fleet's architectures."""
     names = {e.platform.name for e in entries if e.platform} - {""}
     if not names:
-        return "it is for no architecture of Linux"
+        return "it has no Linux image"
     return f"it is for {', '.join(sorted(names))}, not for {', '.join(sorted(wanted))}"
 
 
-class _Limited(io.BytesIO):
-    """The beginning of a layer, as a file."""
+class _LimitedReader(io.BytesIO):
+    """A file object that exposes only the first bytes of a layer."""
 
     def __init__(self, read: Callable[[int], bytes], left: int) -> None:
         self._read, self._left = read, left
@@ -347,9 +344,13 @@ class _Limited(io.BytesIO):
 
 
 def may_be_in(read: Callable[[int], bytes], at_most: int = READ_MAX) -> bool:
-    """Return False for a layer that was read to its end, and has no file in /disk."""
+    """Return False only if the whole layer was read and has no file in /disk.
+
+    The disk is usually the first file, so even a layer of gigabytes costs one read. If
+    this check is inconclusive, the device reports a missing disk later.
+    """
     try:
-        with tarfile.open(fileobj=_Limited(read, at_most), mode="r|*") as layer:
+        with tarfile.open(fileobj=_LimitedReader(read, at_most), mode="r|*") as layer:
             return any(DISK.fullmatch(e.name) and not e.isdir() for e in layer)
     except (tarfile.TarError, EOFError):  # too long, or packed with zstd
         return True

@@ -1,7 +1,7 @@
-"""Manifests that were fetched before: what a digest stands for never changes.
+"""An on-disk cache of image manifests by digest; their content never changes.
 
-Registries count each one as a pull, so a second `plan` asks for none. What a power cut
-or another hand left here does not have its digest any more, and counts as absent.
+Registries count each fetch as a pull, so a second `plan` fetches none. A file that is
+corrupt or modified no longer matches its digest and counts as a cache miss.
 """
 
 from pathlib import Path
@@ -9,18 +9,18 @@ from pathlib import Path
 from edge import files
 from edge.ctl.registry import indexes
 
-KEPT = 1000  # files of some thousand bytes each
+KEPT = 1000  # a few kilobytes each
 
 
 class Remembered:
-    """A folder of files that are called as their digests."""
+    """A folder of cached manifests, each named after its digest."""
 
     def __init__(self, folder: Path) -> None:
-        """The folder is made when something is kept."""
+        """The folder is created on the first write."""
         self._folder = folder
 
     def get(self, digest: str) -> bytes | None:
-        """Return what was kept, None for what was not."""
+        """Return the cached content, None on a cache miss."""
         try:
             content = self._path(digest).read_bytes()
         except OSError:
@@ -28,12 +28,12 @@ class Remembered:
         return content if indexes.digest(content) == digest else None
 
     def keep(self, digest: str, content: bytes) -> None:
-        """Keep content; where that is impossible it is asked for again, and no more."""
+        """Store content; a failure is ignored, as it only causes another fetch."""
         try:
             self._folder.mkdir(mode=files.PRIVATE_FOLDER, parents=True, exist_ok=True)
-            there = list(self._folder.iterdir())
-            if len(there) >= KEPT:
-                for path in sorted(there, key=_age)[: KEPT // 2]:
+            paths = list(self._folder.iterdir())
+            if len(paths) >= KEPT:
+                for path in sorted(paths, key=_age)[: KEPT // 2]:
                     path.unlink(missing_ok=True)
             self._path(digest).write_bytes(content)
         except OSError:

@@ -191,7 +191,7 @@ def test_too_many_questions_are_said_in_the_registrys_words(look):
 
 def test_other_bytes_than_asked_for_are_refused(look):
     """A digest is believed because it was computed here."""
-    problem = pytest.raises(ManifestError, match="what came has digest")
+    problem = pytest.raises(ManifestError, match="the response has digest")
     with odd(lambda _: Said(200, b"{}")) as server, problem:
         look(server, f"web@sha256:{'0' * 64}")
 
@@ -236,7 +236,7 @@ def test_an_image_for_no_device_of_the_fleet_is_refused(shelf, look):
     shelf.index("1", windows)
     shelf.index("2", shelf.image(architecture="s390x"))
     with odd(shelf.rule) as server:
-        with pytest.raises(ManifestError, match="no architecture of Linux"):
+        with pytest.raises(ManifestError, match="no Linux image"):
             look(server)
         with pytest.raises(ManifestError, match="for s390x, not for amd64"):
             look(server, "web:2")
@@ -248,7 +248,7 @@ def test_an_index_that_holds_itself_ends(shelf, look):
     for _ in range(9):
         inner = shelf.index("1", inner)
     with odd(shelf.rule) as server:
-        with pytest.raises(ManifestError, match="no architecture"):
+        with pytest.raises(ManifestError, match="no Linux image"):
             look(server)
         assert len(server.asked) < 9
 
