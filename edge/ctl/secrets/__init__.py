@@ -1,1 +1,1 @@
-"""Open this to change who gets a secret, and what is sealed already."""
+"""Secrets in edgectl: chooses the recipients, and seals each value for them."""

@@ -1,9 +1,8 @@
-"""Which devices may hold secrets: those an operator approved, and no stranger.
+"""Decides which devices may hold secrets: only those that an operator approved.
 
-A device that joined holds a join key, which may have leaked, so nothing is sealed to it
-before an operator approved exactly its keys. Newcomers that pass the checks of
-`edge.ctl.fleet.approval` are shown to a person first, who says yes or no to all of
-them.
+A join key may have leaked, so nothing is sealed to a device until an operator approves
+its exact keys. New devices that pass the checks in `edge.ctl.fleet.approval` are shown
+to the user, who approves or declines them all together.
 """
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
@@ -22,58 +21,58 @@ from edge.ctl.secrets.recipients import Sites
 from edge.documents import Deployment
 from edge.trust import authority
 
-UNASKED = "nobody approved it"
-UNKNOWN = "no token of today leads to it: revoke it, and let it join anew"
+UNASKED = "it is not approved"
+UNKNOWN = "its join token is no longer trusted: revoke it, and let it join again"
 
 Ask = Callable[[Sequence[Device]], bool]
-"""Shows newcomers to a person; returns whether they are approved."""
+"""Shows new devices to the user; returns whether the user approves them."""
 
 
 class Rows(msgspec.Struct, frozen=True, kw_only=True):
-    """The hub's figures, which choose among devices that are allowed anyway."""
+    """Unsigned status from the hub; it only chooses among already allowed devices."""
 
     nodes: tuple[NodeRow, ...]
     replicas: tuple[ReplicaRow, ...]
     labels: Mapping[str, Mapping[str, str]] = field(default_factory=dict)
-    """Device → labels that it gets before anything is placed."""
+    """Device → labels that it will get before placement."""
     voters: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
-    """Site → names of the voters that it gets along with that."""
+    """Site → names of the voters that it will get with the same change."""
 
 
 class Holders(Struct, kw_only=True):
-    """The devices of the fleet, and what keeps secrets from them."""
+    """The fleet's devices, and the rules for which of them may receive secrets."""
 
     opened: Fleet
     rows: Rows
     ask: Ask
     sites: Sites
-    """All devices of the hub's, allowed or not, and where everything is."""
+    """All devices that the hub reports, allowed or not, and the current placement."""
     members: dict[str, Device] = field(default_factory=dict)
-    """By name: all that were not revoked."""
+    """The devices that are not revoked, by name."""
     doubts: dict[str, str] = field(default_factory=dict)
-    """By name: why no secret goes there, approved or not."""
+    """Device name → why it gets no secrets, whether approved or not."""
     admitted: set[str] = field(default_factory=set)
-    """Ids of newcomers that a person approved just now."""
+    """Ids of the new devices that the user approved during this command."""
     is_closed: bool = False
-    """Whether a person said no: no newcomer gets anything then."""
+    """Whether the user declined; then no new device gets any secret."""
     allowed: dict[str, dict[str, Device]] = field(default_factory=dict)
-    """Scope → by name who may get its secrets; forgotten when a person was asked."""
+    """Cache of scope → eligible devices by name; cleared after each prompt."""
 
     def meet(self, deployment: Deployment, names: Iterable[str]) -> None:
-        """Show a person the newcomers that secrets (short names) would go to."""
+        """Ask the user to approve new devices that would get these secrets."""
         scope = deployment.scope
         new = {d.id for d in self.members.values() if self.is_new(d, scope)}
-        found = {
+        unapproved = {
             device.id: device
-            for name in (names if new else ())  # who gets one takes long to say
+            for name in (names if new else ())  # computing recipients is slow
             for device in self.of(deployment, name)
             if device.id in new
         }
-        self.admit(found.values())
+        self.admit(unapproved.values())
 
-    def admit(self, newcomers: Iterable[Device]) -> None:
-        """Ask a person about those nobody was asked about yet."""
-        unknown = [each for each in newcomers if each.id not in self.admitted]
+    def admit(self, devices: Iterable[Device]) -> None:
+        """Ask the user to approve those devices that are not admitted yet."""
+        unknown = [each for each in devices if each.id not in self.admitted]
         if unknown:
             self.allowed.clear()
         if unknown and self.ask(unknown):
@@ -82,13 +81,13 @@ class Holders(Struct, kw_only=True):
             self.is_closed = True
 
     def able(self, devices: Iterable[Device], scope: str) -> tuple[Device, ...]:
-        """Return who of the devices may hold a scope's secrets; ask about newcomers."""
-        found = [each for each in devices if self.refusal(each, scope) is None]
-        self.admit(each for each in found if self.is_new(each, scope))
-        return tuple(each for each in found if self.refusal(each, scope) is None)
+        """Return the devices that may hold a scope's secrets; prompt for new ones."""
+        candidates = [each for each in devices if self.refusal(each, scope) is None]
+        self.admit(each for each in candidates if self.is_new(each, scope))
+        return tuple(each for each in candidates if self.refusal(each, scope) is None)
 
     def newcomers(self) -> tuple[Device, ...]:
-        """Return the devices that no operator of today approved for anybody."""
+        """Return the devices that no current operator has approved for any scope."""
         return tuple(
             device
             for device in self.members.values()
@@ -97,22 +96,22 @@ class Holders(Struct, kw_only=True):
         )
 
     def of(self, deployment: Deployment, name: str) -> tuple[Device, ...]:
-        """Return the devices that a secret of a deployment goes to."""
-        able = self._allowed(deployment.scope)
-        return self._chosen(deployment, name, able.values())
+        """Return the devices that get secret ``name`` of a deployment."""
+        eligible = self._allowed(deployment.scope)
+        return self._chosen(deployment, name, eligible.values())
 
     def _chosen(
-        self, deployment: Deployment, name: str, able: Iterable[Device]
+        self, deployment: Deployment, name: str, eligible: Iterable[Device]
     ) -> tuple[Device, ...]:
-        """Return who of the devices that may have a secret gets it."""
-        may = {device.name for device in able}
+        """Return which of the eligible devices get the secret."""
+        names = {device.name for device in eligible}
         sites = Sites(
-            nodes=tuple(view for view in self.sites.nodes if view.name in may),
+            nodes=tuple(view for view in self.sites.nodes if view.name in names),
             current=self.sites.current,
         )
         chosen: set[str] = {*recipients.recipients(deployment, name, sites)}
-        chosen |= may & self._users(deployment, name)
-        return tuple(self.members[one] for one in sorted(chosen))
+        chosen |= names & self._users(deployment, name)
+        return tuple(self.members[node] for node in sorted(chosen))
 
     def without(
         self, deployment: Deployment, name: str, holders: Iterable[Device]
@@ -122,54 +121,58 @@ class Holders(Struct, kw_only=True):
         holding = {device.name for device in holders}
         needing = self._users(deployment, name)
         needing |= recipients.everywhere(deployment, name, devices)
-        needing |= self._unreplaced(deployment, name, holding)
-        found = needing - holding
+        needing |= self._denied_without_substitute(deployment, name, holding)
+        denied = needing - holding
         known = {
-            one: self.refusal(self.members[one], deployment.scope) or "nobody chose it"
-            for one in sorted(found)
+            node: self.refusal(self.members[node], deployment.scope)
+            or "it was not selected"
+            for node in sorted(denied)
         }
-        return known | dict.fromkeys(self._unknown(deployment, name), UNKNOWN)
+        return known | dict.fromkeys(self._non_members(deployment, name), UNKNOWN)
 
-    def _unreplaced(
+    def _denied_without_substitute(
         self, deployment: Deployment, name: str, holding: set[str]
     ) -> set[str]:
-        """Return who was to get a secret and was refused, if nobody took the place.
+        """Return the denied devices that were to get a secret and have no substitute.
 
-        It runs nothing yet: replicas wait for a device that holds their secrets. Only a
-        person's no counts as long as somebody holds it; other devices may never get it.
+        They run nothing yet, because replicas wait for a device that holds their
+        secrets. While some device holds it, only missing approvals count; other devices
+        may never become eligible.
         """
-        able = self._allowed(deployment.scope)
+        eligible = self._allowed(deployment.scope)
         refused = {
-            one: self.refusal(device, deployment.scope)
-            for one, device in self.members.items()
-            if one not in able
+            node: self.refusal(device, deployment.scope)
+            for node, device in self.members.items()
+            if node not in eligible
         }
         waiting = [
-            self.members[one]
-            for one, why in refused.items()
+            self.members[node]
+            for node, why in refused.items()
             if not holding or why == UNASKED
         ]
         if not waiting:
             return set()
-        chosen = self._chosen(deployment, name, (*able.values(), *waiting))
+        chosen = self._chosen(deployment, name, (*eligible.values(), *waiting))
         if len(chosen) <= len(holding):
             return set()
         return {device.name for device in chosen if device.name in refused}
 
     def refused(self) -> dict[str, str]:
-        """Return the devices that get no secrets of this operator's, and why."""
+        """Return the devices that get none of this operator's secrets, with reasons."""
         scope = self.opened.me.scope.name
-        found = {name: self.refusal(each, scope) for name, each in self.members.items()}
-        return {name: why for name, why in sorted(found.items()) if why}
+        reasons = {
+            name: self.refusal(each, scope) for name, each in self.members.items()
+        }
+        return {name: why for name, why in sorted(reasons.items()) if why}
 
     def is_new(self, device: Device, scope: str) -> bool:
-        """Return whether no operator of today approved it for a scope's secrets."""
+        """Return whether no current operator approved the device for this scope."""
         return not trust.approvers(self.opened.ledger, device.id) & {"", scope}
 
     def refusal(self, device: Device, scope: str) -> str | None:
-        """Return why a device gets no secrets of a scope, None if it may.
+        """Return why a device may not get a scope's secrets, None if it may.
 
-        An approval by a scope is for the secrets of that scope alone.
+        An approval within a scope is valid only for that scope's secrets.
         """
         if device.name in self.doubts:
             return self.doubts[device.name]
@@ -177,22 +180,23 @@ class Holders(Struct, kw_only=True):
             return None
         if (problem := self._problem(device)) is not None:
             return problem
-        if (word := self.word(device)) not in {"", scope}:
-            return f"its join token is for scope {word!r} alone; {_by_name(device)}"
+        if (token_scope := self.word(device)) not in {"", scope}:
+            advice = _approve_advice(device)
+            return f"its join token is for scope {token_scope!r} alone; {advice}"
         if self.is_closed and device.id not in self.admitted:
             return UNASKED
         return None
 
     def word(self, device: Device) -> str:
-        """Return the scope of a word given in bulk: it goes no further than the token.
+        """Return the scope of a bulk approval, which never exceeds the join token's.
 
-        Otherwise the token of a scope would lead to the secrets of the whole fleet.
+        Otherwise a scoped token would give access to the secrets of the whole fleet.
         """
         voucher = self.opened.ledger.vouchers[device.enrolled.member.voucher]
         return self.opened.me.scope.name or voucher.scope
 
     def _allowed(self, scope: str) -> dict[str, Device]:
-        """Return who may hold a scope's secrets, the same for each of them."""
+        """Return the devices that may hold a scope's secrets, by name; cached."""
         if scope not in self.allowed:
             self.allowed[scope] = {
                 name: device
@@ -202,18 +206,21 @@ class Holders(Struct, kw_only=True):
         return self.allowed[scope]
 
     def _problem(self, device: Device) -> str | None:
-        """Return why nobody is even asked about a newcomer."""
+        """Return why a new device is not even offered for approval."""
         if device.name in self.doubts:
             return self.doubts[device.name]
         opened = self.opened
         if not authority.covers_device(opened.me.scope, device.site, device.labels):
-            return "it is beyond your scope, and nobody else approved it"
+            return "it is outside your scope, and no other operator approved it"
         seen = opened.memory.first_seen
         why = approval.refusal(device, opened.ledger, seen, opened.now())
-        return f"{why}; {_by_name(device)}" if why else None
+        return f"{why}; {_approve_advice(device)}" if why else None
 
-    def _unknown(self, deployment: Deployment, name: str) -> list[str]:
-        """Return who runs a reader and is no member: a removed operator let it in."""
+    def _non_members(self, deployment: Deployment, name: str) -> list[str]:
+        """Return devices that run a consumer of the secret but are no longer members.
+
+        Such devices were admitted by an operator who has since been removed.
+        """
         reading = {each.name for each in deployment.workloads if name in each.secrets}
         revoked = {row.name for row in self.rows.nodes if row.state == "revoked"}
         running = {
@@ -232,13 +239,12 @@ class Holders(Struct, kw_only=True):
         return recipients.users(deployment, name, self.members, running)
 
 
-def _by_name(device: Device) -> str:
-    """Return what a person does who knows better."""
+def _approve_advice(device: Device) -> str:
     return f"if it is yours, run `edgectl node approve {device.name}`"
 
 
-def sort_devices(opened: Fleet, rows: Rows, ask: Ask) -> Holders:
-    """Return the devices as the newest documents have them."""
+def sort_devices(opened: Fleet, rows: Rows, prompt: Ask) -> Holders:
+    """Build a `SecretEligibility` from the newest device documents."""
     ledger = opened.ledger
     sites = Sites(
         nodes=device_rows.relabelled(
@@ -246,11 +252,11 @@ def sort_devices(opened: Fleet, rows: Rows, ask: Ask) -> Holders:
         ),
         current=device_rows.current(rows.replicas, ledger.deployments.values()),
     )
-    found = Holders(opened=opened, rows=rows, ask=ask, sites=sites)
+    result = Holders(opened=opened, rows=rows, ask=prompt, sites=sites)
     for device in approval.devices(ledger):
         labels = {**device.labels, **rows.labels.get(device.name, {})}
-        found.members[device.name] = replace(device, labels=labels)
+        result.members[device.name] = replace(device, labels=labels)
         doubt = trust.doubt(ledger, device.id)
         if doubt is not None:
-            found.doubts[device.name] = doubt.problem
-    return found
+            result.doubts[device.name] = doubt.problem
+    return result

@@ -1,9 +1,8 @@
-"""The question to a person: are these newcomers yours?
+"""Asks the user to approve new devices before they get secrets or labels.
 
-A join file that leaked adds devices that look like any other. Name, site, time and the
-id that each device shows itself tell them apart, before anything is sealed to them.
-
-Devices that get labels with what is deployed, because it asks for them.
+A leaked join file adds devices that look like any other. The prompt shows name, site,
+join time and the id that the device itself displays, so the user can tell them apart
+before anything is sealed to them.
 """
 
 import sys
@@ -25,34 +24,34 @@ ADVICE = "if they are yours, add --yes, or run `edgectl node approve` for each"
 
 
 def asker(rows: Iterable[NodeRow], *, is_yes: bool) -> Ask:
-    """Return the question as a command puts it; without a terminal only --yes does."""
+    """Return the approval prompt; without a terminal, only ``--yes`` approves."""
     joined = {row.id: row.joined_at for row in rows}
 
     def ask(devices: Sequence[Device]) -> bool:
-        terminal.tell("no operator approved these devices yet:")
+        terminal.tell("these devices are not approved yet:")
         for device in devices:
             terminal.tell(f"  {described(device, joined.get(device.id, 0.0))}")
         if is_yes:
             return True
         if not sys.stdin.isatty():
-            terminal.tell(f"they get no secrets: {ADVICE}")
+            terminal.tell(f"warning: they get no secrets: {ADVICE}")
             return False
-        return click.confirm("Are they yours, and may they have secrets?", err=True)
+        return click.confirm("Approve these devices to receive secrets?", err=True)
 
     return ask
 
 
 def described(device: Device, joined_at: float) -> str:
-    """Return what tells a device from a stranger; its own status shows the same id."""
+    """Return the details that identify a device; its own status shows the same id."""
     when = f" {tables.moment(joined_at)} UTC" if joined_at else ""
     token = device.enrolled.member.voucher
-    return f"{device.name} at {device.site}: {device.id}, joined{when} by {token}"
+    return f"{device.name} at {device.site}: {device.id}, joined{when} with {token}"
 
 
 def label_approvals(opened: Fleet, rows: Rows, *, is_yes: bool) -> tuple[Node, ...]:
-    """Return the words on devices that lack one of the labels they are to have.
+    """Return node documents for the devices that lack one of their wanted labels.
 
-    The first word on a device approves it, so somebody has to know it.
+    The first node document also approves a device, so the user must confirm it.
     """
     if not rows.labels:
         return ()
@@ -62,27 +61,27 @@ def label_approvals(opened: Fleet, rows: Rows, *, is_yes: bool) -> tuple[Node, .
         raise not_found(f"cannot label {few(unknown)}: there is no such device")
     wanted = rows.labels.items()
     lacking = [known[n] for n, e in wanted if not e.items() <= known[n].labels.items()]
-    newcomers_here = [each for each in lacking if each.node is None]
-    _vouch(opened, newcomers_here, rows, is_yes=is_yes)
-    return tuple(_word(opened, each, rows.labels[each.name]) for each in lacking)
+    unapproved = [each for each in lacking if each.node is None]
+    _require_approval(opened, unapproved, rows, is_yes=is_yes)
+    return tuple(_labelled(opened, each, rows.labels[each.name]) for each in lacking)
 
 
-def _vouch(
+def _require_approval(
     opened: Fleet, devices: Sequence[Device], rows: Rows, *, is_yes: bool
 ) -> None:
-    """Raise unless these newcomers are the operator's own."""
-    for each in devices:
+    """Raise unless the user confirms that these new devices are theirs."""
+    for device in devices:
         seen, now = opened.memory.first_seen, opened.now()
-        if why := approval.refusal(each, opened.ledger, seen, now):
-            advice = f"`edgectl node approve {each.name}` vouches for it"
-            raise Ended(Exit.FAILURE, f"cannot label {each.name}: {why}; {advice}")
+        if why := approval.refusal(device, opened.ledger, seen, now):
+            advice = f"if it is yours, run `edgectl node approve {device.name}`"
+            raise Ended(Exit.FAILURE, f"cannot label {device.name}: {why}; {advice}")
     ask = asker(rows.nodes, is_yes=is_yes)
     if devices and not ask(devices):
-        names = few(each.name for each in devices)
-        problem = f"cannot label {names}: no operator approved them yet"
+        names = few(device.name for device in devices)
+        problem = f"cannot label {names}: not approved yet"
         raise Ended(Exit.FAILURE, f"{problem}; {ADVICE}")
 
 
-def _word(opened: Fleet, device: Device, labels: Mapping[str, str]) -> Node:
-    said = [f"{key}={value}" for key, value in labels.items()]
-    return approval.labelled(opened.next_word(device), said)
+def _labelled(opened: Fleet, device: Device, labels: Mapping[str, str]) -> Node:
+    pairs = [f"{key}={value}" for key, value in labels.items()]
+    return approval.labelled(opened.next_word(device), pairs)

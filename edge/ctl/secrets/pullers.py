@@ -1,9 +1,9 @@
-"""Which devices may fetch images from a registry, and so need its login.
+"""Determines which devices may pull from a registry, and so need its login.
 
-Signed words decide, as for secrets (`edge.ctl.secrets.recipients`): every device where
-operators let such a workload run, stand-ins included, so that no move waits for a
-login. What a device says of itself keeps it from no login, and brings it to none: the
-workload's other conditions hold.
+As for secrets (`edge.ctl.secrets.recipients`), only signed documents decide. Every
+device on which operators allow such a workload gets the login, including standbys, so
+that failover never waits for one. Facts that a device reports about itself are ignored;
+the workload's other conditions apply.
 """
 
 from collections.abc import Iterable
@@ -19,22 +19,22 @@ from edge.registry import access
 
 
 def places(deployments: Iterable[Deployment]) -> tuple[str, ...]:
-    """Return all that logins for the images of deployments may be for, sorted."""
-    found = {
+    """Return each registry and path prefix whose login the images could use, sorted."""
+    prefixes = {
         place
         for each in deployments
         for workload in each.workloads
         for image in workload.images
         for place in access.places(image.reference)
     }
-    return tuple(sorted(found))
+    return tuple(sorted(prefixes))
 
 
 def pullers(
     deployments: Iterable[Deployment], name: str, devices: Iterable[Device]
 ) -> tuple[Device, ...]:
-    """Return the devices that may run an image that the login for ``name`` is for."""
-    asking = [
+    """Return the devices that may run an image covered by the login for ``name``."""
+    workloads = [
         _without_facts(workload)
         for each in deployments
         for workload in each.workloads
@@ -45,7 +45,7 @@ def pullers(
         for device in devices
         if any(
             placement.eligible(each, site=device.site, labels=device.labels) is None
-            for each in asking
+            for each in workloads
         )
     )
 

@@ -1,13 +1,14 @@
-"""Who a secret is sealed to: devices that run a workload or would take it over.
+"""Chooses a secret's recipients: devices that run its workload, and their standbys.
 
-Signed words decide, never what a device or the hub says alone: site and labels are the
-operator's (its `node` document, or before there is one the voucher), and ``fact.``
-labels count as absent, because a device could claim any. The hub's figures (memory,
-ports, where replicas are) only choose among devices that are allowed anyway.
+Only signed documents decide, never a device or the hub alone. Site and labels come from
+the operator's `node` document, or from the enrolment voucher before there is one.
+``fact.`` labels are ignored, because a device could claim any. The hub's status
+(memory, ports, placement) only chooses among devices that are already allowed.
 
-One for every device: each that matches. ``replicas``: those placement chooses, then
-``takers`` stand-ins in its order, those that hold the secret already first. One for
-each site: the same, with so many stand-ins in each.
+A per-device workload goes to every matching device. A workload with ``replicas`` goes
+to the devices that placement chooses, plus ``takers`` standbys in placement order,
+preferring devices that already hold the secret. A per-site workload is the same, with
+that many standbys at each site.
 """
 
 from collections.abc import Iterable, Mapping
@@ -23,20 +24,20 @@ from edge.placement import Held, NodeView, sizes, slot_kinds, together
 
 
 class Sites(msgspec.Struct, frozen=True, kw_only=True):
-    """The fleet as far as sealing goes: devices that may hold secrets, and places."""
+    """The devices that may hold secrets, and the current placement."""
 
     nodes: tuple[NodeView, ...]
-    """Verified devices only; labels are the operator's."""
+    """Verified devices only, with the labels that operators signed."""
     current: Mapping[Slot, Held]
 
 
 def recipients(deployment: Deployment, name: str, sites: Sites) -> tuple[NodeName, ...]:
     """Return the devices that secret ``name`` (its short name) is sealed to, sorted."""
-    found: set[NodeName] = set()
-    deployment = sizes.largest(deployment)  # nobody is there to seal when load comes
-    for workload in _reading(deployment, name):
-        found |= _of_workload(deployment, workload, name, sites)
-    return tuple(sorted(found))
+    names: set[NodeName] = set()
+    deployment = sizes.largest(deployment)  # autoscaling cannot seal secrets later
+    for workload in _consumers(deployment, name):
+        names |= _of_workload(deployment, workload, name, sites)
+    return tuple(sorted(names))
 
 
 def users(
@@ -45,47 +46,47 @@ def users(
     devices: Mapping[str, Device],
     running: Iterable[tuple[str, str]],
 ) -> set[str]:
-    """Return the devices where something runs that reads a secret, and may stay.
+    """Return the devices that run a consumer of the secret and may keep doing so.
 
-    ``devices`` are by name, ``running`` is (workload, device).
+    ``devices`` is keyed by name; ``running`` has (workload, device) pairs.
     """
-    reading = {each.name: each for each in _reading(deployment, name)}
+    consumers = {each.name: each for each in _consumers(deployment, name)}
     return {
         node
         for workload, node in running
-        if workload in reading
+        if workload in consumers
         and node in devices
-        and _suits(reading[workload], devices[node])
+        and _is_eligible(consumers[workload], devices[node])
     }
 
 
 def everywhere(
     deployment: Deployment, name: str, devices: Iterable[Device]
 ) -> set[str]:
-    """Return the devices that are to run a reader of a secret because all are."""
-    reading = [e for e in _reading(deployment, name) if slot_kinds.is_bound(e)]
+    """Return the devices matched by a per-device workload that uses the secret."""
+    consumers = [e for e in _consumers(deployment, name) if slot_kinds.is_bound(e)]
     return {
         device.name
         for device in devices
-        if any(_suits(workload, device) for workload in reading)
+        if any(_is_eligible(workload, device) for workload in consumers)
     }
 
 
-def _reading(deployment: Deployment, name: str) -> list[Workload]:
+def _consumers(deployment: Deployment, name: str) -> list[Workload]:
     return [each for each in deployment.workloads if name in each.secrets]
 
 
-def _suits(workload: Workload, device: Device) -> bool:
-    """Return whether operators mean a workload to be on a device, whatever it says."""
+def _is_eligible(workload: Workload, device: Device) -> bool:
+    """Return whether signed site and labels allow the workload on the device."""
     refusal = placement.eligible(workload, site=device.site, labels=device.labels)
     return refusal is None
 
 
 def obstacles(deployment: Deployment) -> tuple[str, ...]:
-    """Return a sentence for each workload that no device can hold secrets for."""
+    """Return a message for each workload with secrets that selects by a fact."""
     return tuple(
-        f"{workload.name}: cannot hold secrets, because it asks for {key}; "
-        "what a device says of itself selects no secrets, label the devices instead"
+        f"{workload.name}: cannot hold secrets, because it requires {key}; "
+        "devices report facts themselves, so select them by a label instead"
         for workload in deployment.workloads
         if workload.secrets
         for key in sorted(_facts(workload))
@@ -101,31 +102,31 @@ def wanted(deployment: Deployment) -> tuple[str, ...]:
 def _of_workload(
     deployment: Deployment, workload: Workload, name: str, sites: Sites
 ) -> set[NodeName]:
-    company = together.company(deployment, workload)
+    group = together.company(deployment, workload)
     if slot_kinds.is_bound(workload):
         return {
             node.name
             for node in sites.nodes
             if not any(
                 placement.eligible(each, site=node.site, labels=_signed(node))
-                for each in company
+                for each in group
             )
         }
     secret = f"{deployment.name}/{name}"
     holders = {node.name for node in sites.nodes if secret in node.sealed}
     secrets = frozenset(f"{deployment.name}/{each}" for each in wanted(deployment))
-    open_to_all = tuple(_sealed(node, secrets) for node in sites.nodes)
-    places = set(_places(deployment, workload, open_to_all, sites.current))
-    rest = [node for node in open_to_all if node.name not in places]
-    alike = {node.site if workload.every else "" for node in rest}
-    found = set(places)
-    for site in alike:
-        near = [node for node in rest if site in {"", node.site}]
-        found |= _stand_ins(deployment, workload, near, holders)
-    return found
+    with_secrets = tuple(_sealed(node, secrets) for node in sites.nodes)
+    places = set(_places(deployment, workload, with_secrets, sites.current))
+    rest = [node for node in with_secrets if node.name not in places]
+    site_names = {node.site if workload.every else "" for node in rest}
+    chosen = set(places)
+    for site in site_names:
+        at_site = [node for node in rest if site in {"", node.site}]
+        chosen |= _standbys(deployment, workload, at_site, holders)
+    return chosen
 
 
-def _stand_ins(
+def _standbys(
     deployment: Deployment,
     workload: Workload,
     nodes: list[NodeView],
@@ -144,37 +145,37 @@ def _places(
     current: Mapping[Slot, Held],
 ) -> Iterable[NodeName]:
     """Return where placement puts the workload, or will once its data is available."""
-    found = placement.assign([deployment], nodes, current)
-    its = workload.name
-    awaited = {each.slot: each.waits_for for each in found.unplaced if each.waits_for}
-    places = {**found.places, **awaited}
-    return [name for slot, name in places.items() if workload_of(slot) == its]
+    placed = placement.assign([deployment], nodes, current)
+    own_name = workload.name
+    awaited = {each.slot: each.waits_for for each in placed.unplaced if each.waits_for}
+    places = {**placed.places, **awaited}
+    return [name for slot, name in places.items() if workload_of(slot) == own_name]
 
 
 def _chosen(
     deployment: Deployment, workload: Workload, nodes: list[NodeView], count: int
 ) -> set[NodeName]:
-    """Return up to ``count`` devices in placement's order, each once.
+    """Return up to ``count`` distinct devices in placement order.
 
-    Ports and memory in use are not looked at: a stand-in is for another day.
+    Ports and memory in use are ignored, because a standby is needed only later.
     """
     chosen: set[NodeName] = set()
-    company = together.company(deployment, workload)
-    each_once = tuple(msgspec.structs.replace(each, replicas=1) for each in company)
-    asked = msgspec.structs.replace(deployment, workloads=each_once)
-    # Nor is data: a replica would wait for the device that has it, and choose no other.
+    group = together.company(deployment, workload)
+    each_once = tuple(msgspec.structs.replace(each, replicas=1) for each in group)
+    single = msgspec.structs.replace(deployment, workloads=each_once)
+    # Data is ignored too: a replica would wait for the device that has its data.
     nodes = [msgspec.structs.replace(e, volumes=(), former_slots=()) for e in nodes]
     for _ in range(count):
         rest = [node for node in nodes if node.name not in chosen]
-        found = placement.assign([asked], rest, {})
-        if not found.places:
+        placed = placement.assign([single], rest, {})
+        if not placed.places:
             break
-        chosen |= set(found.places.values())
+        chosen |= set(placed.places.values())
     return chosen
 
 
 def _sealed(node: NodeView, secrets: frozenset[str]) -> NodeView:
-    """Return the device as if it had the secrets: they are about to be sealed."""
+    """Return the device as if it held the secrets, which are about to be sealed."""
     return msgspec.structs.replace(
         node, sealed=node.sealed | secrets, labels=_signed(node), ready=True
     )

@@ -1,8 +1,8 @@
-"""The fleet's logins at registries: sealed as secrets are, for whoever may pull there.
+"""The fleet's registry logins, sealed like secrets for the devices that may pull.
 
 Each is a secret under a name that no deployment can have (`edge.registry.access`), so
-hub and broker pass it on and cannot read it. Nobody waits for one: a device that lacks
-it says so when it pulls.
+hub and broker forward it but cannot read it. Nothing waits for a login: a device that
+lacks one reports that when it pulls.
 """
 
 from collections.abc import Iterable
@@ -19,13 +19,7 @@ from edge.ctl.secrets import pullers, sealed
 from edge.ctl.secrets.handout import Handout, Maker
 from edge.ctl.secrets.sealed import Value
 from edge.documents import Deployment
-from edge.errors import (
-    EdgeError,
-    RequestError,
-    TemporaryError,
-    TrustError,
-    WireError,
-)
+from edge.errors import EdgeError, RequestError, TemporaryError, TrustError, WireError
 from edge.registry import access as accesses
 from edge.registry.access import OWNER, Access
 from edge.registry.client import Client
@@ -35,24 +29,24 @@ TRIED_FOR = 15.0  # seconds for one registry
 
 
 def learn(opened: Fleet, images: Iterable[str]) -> None:
-    """Fetch the logins there are for the registries of images, and their folders."""
+    """Fetch the logins for these images' registries and repository prefixes."""
     places = {place for each in images for place in accesses.places(each)}
     names = map(accesses.secret_name, sorted(places))
     opened.fetch(*(f"secret/{each}/" for each in names))
 
 
 def known(opened: Fleet) -> dict[str, Access]:
-    """Return the logins that were sealed to this machine's operator, by place.
+    """Return the logins sealed to this operator, by registry or repository prefix.
 
-    Opens them with the operator's key, which may ask for its passphrase.
+    Decrypting needs the operator's key, which may prompt for its passphrase.
     """
     names = [name for name in opened.boxes if accesses.is_secret_name(name)]
-    found = (_opened(opened, name) for name in sorted(names))
-    return {each.registry: each for each in found if each and not each.is_over}
+    logins = (_decrypt(opened, name) for name in sorted(names))
+    return {each.registry: each for each in logins if each and not each.is_over}
 
 
 def usable(opened: Fleet, scope: str) -> dict[str, Access]:
-    """Return the `known` logins that devices use for the images of a scope."""
+    """Return the logins that devices use for the images of a scope."""
     logins = known(opened)
 
     def scope_of(place: str) -> str:
@@ -66,27 +60,27 @@ def usable(opened: Fleet, scope: str) -> dict[str, Access]:
 
 
 def refused(opened: Fleet) -> dict[str, str]:
-    """Return the registries that do not take the fleet's login, with their reason.
+    """Return the registries that reject the fleet's login, with their reason.
 
-    One that cannot be asked from here may well answer the devices. Where there is only
-    a mirror, nothing was said to the registry itself.
+    A registry that is unreachable from here is skipped, as devices may still reach it.
+    So is one that has only a mirror and no login of its own.
     """
-    said = {
+    logins = {
         name: own
         for name, each in known(opened).items()
         if not (own := msgspec.structs.replace(each, mirror=None)).is_over
     }
-    tried = {name: Task(partial(_tried, each)) for name, each in said.items()}
-    found: dict[str, str] = {}
-    for name, task in tried.items():
+    checks = {name: Task(partial(_check_login, each)) for name, each in logins.items()}
+    reasons: dict[str, str] = {}
+    for name, task in checks.items():
         with suppress(TemporaryError):
             if why := task.answer(TRIED_FOR):
-                found[name] = why
-    return found
+                reasons[name] = why
+    return reasons
 
 
-def _tried(login: Access) -> str:
-    """Return why a registry refuses a login, "" where it does not."""
+def _check_login(login: Access) -> str:
+    """Return why a registry rejects a login, or ""."""
     try:
         with Client(accesses.registry(login.registry), login) as client:
             client.check()
@@ -98,7 +92,7 @@ def _tried(login: Access) -> str:
 
 
 def names(opened: Fleet, secrets: Iterable[str]) -> tuple[str, ...]:
-    """Return the registries whose logins are among these secrets' names."""
+    """Return the registries whose logins are among these secret names."""
     wanted = {name for name in secrets if accesses.is_secret_name(name)}
     if not wanted:
         return ()
@@ -106,7 +100,7 @@ def names(opened: Fleet, secrets: Iterable[str]) -> tuple[str, ...]:
 
 
 def of(opened: Fleet, deployment: Deployment) -> tuple[str, ...]:
-    """Return the places of a deployment's images that have a login we know of."""
+    """Return the registries and prefixes of a deployment's images that have a login."""
     return tuple(
         each
         for each in pullers.places([deployment])
@@ -115,7 +109,7 @@ def of(opened: Fleet, deployment: Deployment) -> tuple[str, ...]:
 
 
 def share(maker: Maker, registry: str, deployments: Iterable[Deployment]) -> Handout:
-    """Return the login of a registry for the devices that may need it and lack it."""
+    """Seal a registry's login for the devices that may need it and lack it."""
     opened, name = maker.holders.opened, accesses.secret_name(registry)
     box = opened.boxes.get(name)
     if box is None or opened.me.scope.name not in {"", box.scope}:
@@ -124,7 +118,7 @@ def share(maker: Maker, registry: str, deployments: Iterable[Deployment]) -> Han
     heads = sealed.copies(opened.ledger, name, box.scope)
     if not sealed.lacking(heads, box.version, maker.keys(devices, box.scope)):
         return Handout()
-    login = _opened(opened, name)
+    login = _decrypt(opened, name)
     if login is None or login.is_over:
         return Handout()
     value = Value(
@@ -138,9 +132,9 @@ def share(maker: Maker, registry: str, deployments: Iterable[Deployment]) -> Han
 
 
 def renew(maker: Maker, login: Access, deployments: Iterable[Deployment]) -> Handout:
-    """Return a new login for all that may need it, and for all that hold the old one.
+    """Seal a new login for all who may need it, and all who hold the old one.
 
-    One that is over takes the place of the old one as well.
+    A logout also replaces the old login in this way.
     """
     opened, name = maker.holders.opened, accesses.secret_name(login.registry)
     scope = opened.me.scope.name
@@ -157,7 +151,7 @@ def renew(maker: Maker, login: Access, deployments: Iterable[Deployment]) -> Han
         scope,
     )
     keys = maker.keys(devices, scope)
-    versions = [opened.memory.next_version(f"secret/{name}/{one}") for one in keys]
+    versions = [opened.memory.next_version(f"secret/{name}/{each}") for each in keys]
     value = Value(
         fleet=opened.context.fleet,
         name=name,
@@ -174,9 +168,9 @@ def holders(opened: Fleet, registry: str) -> tuple[str, ...]:
     newest, members = sealed.newest(heads), opened.ledger.members
     return tuple(
         sorted(
-            members[one].member.name
-            for one, version in heads.items()
-            if one in members and version >= newest
+            members[recipient].member.name
+            for recipient, version in heads.items()
+            if recipient in members and version >= newest
         )
     )
 
@@ -187,8 +181,8 @@ def _devices(
     return pullers.pullers(deployments, registry, maker.holders.members.values())
 
 
-def _opened(opened: Fleet, name: str) -> Access | None:
-    """Return a login that was sealed to this operator, None for one nobody can read."""
+def _decrypt(opened: Fleet, name: str) -> Access | None:
+    """Decrypt a login that was sealed to this operator, None if that fails."""
     box = opened.boxes[name]
     try:
         content = trust.open_secret(box, opened.operator.opener, opened.ledger)
@@ -198,6 +192,6 @@ def _opened(opened: Fleet, name: str) -> Access | None:
 
 
 def _title(login: Access) -> str:
-    """Return what people call it."""
+    """Return a login's description for messages."""
     is_mirror = login.mirror is not None and not login.has_login
     return f"the {'mirror of' if is_mirror else 'login for'} {login.registry}"

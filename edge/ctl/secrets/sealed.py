@@ -1,8 +1,9 @@
-"""Make and read the two layers of a secret: signed inside, sealed, signed outside.
+"""Creates sealed secrets: a value is signed, then encrypted, then signed again.
 
-The inside says name, version and recipient, so a box cannot pass for another one; the
-outside says the same for hub and broker, who see nothing else. One version number for
-all recipients of one value: the operators' copies carry it, a newcomer gets the same.
+The inner document names secret, version and recipient, so one box cannot be passed off
+as another. The outer document repeats these for hub and broker, which see nothing else.
+All copies of one value share a version number: the operators' copies record it, and a
+new recipient gets the same one.
 """
 
 from collections.abc import Iterable, Mapping
@@ -16,12 +17,12 @@ from edge.names import is_name
 from edge.sealing import Signer
 from edge.trust import Ledger, readers
 
-VALUE_MAX = 64 * 1024  # bytes
+VALUE_MAX = 64 * 1024
 OPERATOR = "operator:"
 
 
 class Value(Struct, frozen=True, kw_only=True):
-    """A secret's value, opened, on this machine alone."""
+    """A secret's decrypted value; it never leaves this machine in this form."""
 
     fleet: str
     name: str
@@ -32,12 +33,12 @@ class Value(Struct, frozen=True, kw_only=True):
     """The scope its deployment belongs to."""
 
     def __repr__(self) -> str:
-        """Return which one it is: what it says stands in no traceback."""
+        """Omit the content, so that it never appears in a traceback."""
         return f"Value(name={self.name!r}, version={self.version})"
 
 
 def check_name(name: str) -> tuple[str, str]:
-    """Return (deployment, short name); raise `ConfigError` for no secret's name."""
+    """Return (deployment, short name); raise `ConfigError` for an invalid name."""
     deployment, separator, short = name.partition("/")
     if not (separator and is_name(deployment) and is_name(short)):
         problem = f"cannot name a secret {name!r}: write DEPLOYMENT/NAME"
@@ -48,7 +49,7 @@ def check_name(name: str) -> tuple[str, str]:
 def check_value(content: bytes) -> bytes:
     """Return the value; raise `ConfigError` when it is empty or too large."""
     if not content:
-        raise ConfigError("cannot set an empty secret; `edgectl delete` ends its use")
+        raise ConfigError("cannot set an empty secret; `edgectl delete` stops its use")
     if len(content) > VALUE_MAX:
         problem = f"cannot set a secret of {len(content)} bytes"
         raise ConfigError(f"{problem}: at most {VALUE_MAX}")
@@ -56,14 +57,14 @@ def check_value(content: bytes) -> bytes:
 
 
 def operators(trust: Trust, scope: str, now: float) -> dict[str, str]:
-    """Return recipient → sealing key of the operators a scope's secrets are for."""
+    """Return recipient → sealing key for operators who may read a scope's secrets."""
     return {f"{OPERATOR}{each.key}": each.seal for each in readers(trust, scope, now)}
 
 
 def seal(
     value: Value, recipients: Mapping[str, str], signer: Signer, now: float
 ) -> tuple[Secret, ...]:
-    """Return one document for each recipient (id → sealing key), by recipient."""
+    """Return one sealed document per recipient (id → sealing key), sorted by id."""
     return tuple(
         _seal(value, recipient, recipients[recipient], signer, now)
         for recipient in sorted(recipients)
@@ -71,23 +72,24 @@ def seal(
 
 
 def copies(ledger: Ledger, name: str, scope: str) -> dict[str, int]:
-    """Return recipient → version of a secret's copies that a scope may have.
+    """Return recipient → version for the copies of a secret that belong to ``scope``.
 
-    A secret may be set before its deployment is there. Whoever takes the name then must
-    not get what was set for others: a copy belongs to the scope it was set in.
+    A secret may be set before its deployment exists. An operator who later takes that
+    name must not get values that were set for others, so a copy belongs to the scope in
+    which it was set.
     """
     return {
-        one: version
-        for one, version in ledger.secrets.get(name, {}).items()
-        if ledger.owner(f"secret/{name}/{one}") == scope
+        recipient: version
+        for recipient, version in ledger.secrets.get(name, {}).items()
+        if ledger.owner(f"secret/{name}/{recipient}") == scope
     }
 
 
 def foreign(name: str, scope: str) -> str:
-    """Return the sentence for a secret that is there, but for somebody else."""
+    """Return the message for a secret that exists but belongs to another scope."""
     whose = f"scope {scope!r}" if scope else "the whole fleet"
     problem = f"{name} was set before its deployment belonged to {whose}"
-    return f"{problem}; set it anew if you mean that one to have it"
+    return f"{problem}; set it again if this deployment should have it"
 
 
 def lacking(
@@ -97,15 +99,12 @@ def lacking(
 
     ``heads`` is recipient → version of the newest copy there is.
     """
-    return tuple(sorted(one for one in recipients if heads.get(one, 0) < version))
+    return tuple(sorted(each for each in recipients if heads.get(each, 0) < version))
 
 
 def newest(heads: Mapping[str, int]) -> int:
     """Return the newest version operators hold of a secret, 0 when it was never set."""
-    return max(
-        (number for one, number in heads.items() if one.startswith(OPERATOR)),
-        default=0,
-    )
+    return max((n for key, n in heads.items() if key.startswith(OPERATOR)), default=0)
 
 
 def _seal(value: Value, recipient: str, key: str, signer: Signer, now: float) -> Secret:

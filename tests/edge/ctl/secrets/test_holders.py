@@ -120,8 +120,8 @@ def test_after_a_no_newcomers_get_nothing(fleet):
     holding = found.of(everywhere(), "token")
     assert [device.name for device in holding] == ["n1"]
     assert found.without(everywhere(), "token", holding) == {
-        "n2": "nobody approved it",
-        "n3": "nobody approved it",
+        "n2": "it is not approved",
+        "n3": "it is not approved",
     }
 
 

@@ -18,7 +18,7 @@ def test_a_newcomer_is_told_by_what_it_shows_itself():
     """Name and site could be anybody's, the id is of its keys."""
     said = newcomers.described(device(), a.NOW)
     assert said.startswith(f"n1 at home: {N1.id}, joined 2027-01-15")
-    assert said.endswith("by v1")
+    assert said.endswith("with v1")
 
 
 def test_without_a_terminal_only_yes_is_a_yes(capsys):

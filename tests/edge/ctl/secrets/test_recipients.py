@@ -65,13 +65,13 @@ def test_a_fact_selects_no_secret():
     asked = deployment(every="fact.arch=arm64")
     assert found(asked, view("n1", labels={"fact.arch": "arm64"})) == ()
     (said,) = recipients.obstacles(asked)
-    assert "asks for fact.arch" in said
+    assert "requires fact.arch" in said
 
 
 def test_a_fact_in_require_is_said_too():
     """Both ways to ask for a fact are explained."""
     (said,) = recipients.obstacles(deployment(require={"fact.cpus": "4"}))
-    assert "asks for fact.cpus" in said
+    assert "requires fact.cpus" in said
 
 
 def test_without_facts_nothing_is_in_the_way():
