@@ -1,13 +1,13 @@
-"""Who takes over a slot whose holder is gone: the same answer on every survivor.
+"""Decides which device takes over a failed device's slot; all survivors agree.
 
-No election: candidates are ordered by rendezvous hashing of (slot, device), those with
-fewer replicas of the same workload first. Rank 0 acts at once, rank r after r steps,
-and only if nobody of a lower rank has claimed the slot by then. (Thaler, Ravishankar:
-"Using name-based mappings to increase hit rates", 1998.)
+There is no election: candidates are sorted by `edge.placement.takeover_order`. Rank 0
+acts at once. Rank r acts after r steps, and only if no lower rank has claimed the slot
+by then.
 
-The brake: a device that reaches less than half of its site, itself included, is more
-likely alone than the others are dead: it takes nothing. With exactly half it waits one
-extra hold, and lets the other half be first if that one is better off.
+The isolation guard limits split brain. A device that reaches less than half of its
+site, including itself, is probably the isolated one, and takes over nothing. With
+exactly half it waits an extra delay, so that the other half goes first if it is in a
+better position.
 """
 
 from collections.abc import Iterable, Mapping
@@ -23,49 +23,52 @@ from netmesh.view import View
 from node.desired.site import Movable
 
 STEP = 0.6
-"""Seconds a rank waits for the one before it: a claim crosses a LAN in milliseconds,
-and arrives at the second try under loss."""
+"""Seconds that each rank waits for the previous one.
+
+A claim crosses a LAN in milliseconds, and under packet loss it arrives at the second
+attempt.
+"""
 HALF_HOLD = 2.0
-"""Seconds more before exactly half of a site takes over from the other half."""
+"""Extra seconds before exactly half of a site takes over from the other half."""
 STANDBYS = 2
-"""Devices that fetch the images of a slot ahead of time."""
+"""How many devices pull a slot's images in advance."""
 Brake = Literal["free", "half", "held"]
 
 
 class Ranking(Struct, frozen=True, kw_only=True):
-    """Candidates in order, and why the others are none."""
+    """The eligible devices in takeover order, and why the others are not eligible."""
 
     order: tuple[str, ...]
     reasons: Mapping[NodeName, str]
 
 
 def brake(view: View) -> Brake:
-    """Return whether this device may take over at all, by how many it reaches."""
+    """Return whether this device reaches enough of its site to take over slots."""
     staying = [each for each in view.peers.values() if each.state != "leaving"]
-    site = len(staying) + 1
+    site_size = len(staying) + 1
     reached = sum(each.state in {"alive", "suspect"} for each in staying) + 1
-    if 2 * reached == site:
+    if 2 * reached == site_size:
         return "half"
-    return "free" if 2 * reached > site else "held"
+    return "free" if 2 * reached > site_size else "held"
 
 
 def is_near(holders: Iterable[str], view: View) -> bool:
-    """Return whether one of these devices is suspected: its work may come to us."""
+    """Return whether any of these devices is suspected, so failover may be near."""
     peers = (view.peers.get(each) for each in holders)
     return any(peer is not None and peer.state == "suspect" for peer in peers)
 
 
 def loads(owners: Mapping[Slot, str], slots: Mapping[Slot, Movable]) -> dict[str, Load]:
-    """Return what each device carries of the slots that move, by device id."""
-    found: dict[str, Load] = {}
+    """Return each device's load from movable slots, by device id."""
+    by_device: dict[str, Load] = {}
     for slot, device in sorted(owners.items()):
         if slot in slots:
-            carry(found.setdefault(device, Load()), slots[slot])
-    return found
+            carry(by_device.setdefault(device, Load()), slots[slot])
+    return by_device
 
 
 def carry(load: Load, movable: Movable) -> None:
-    """Add a slot to what a device carries, with those that share a device with it."""
+    """Add a slot and its co-located slots to a device's load."""
     for slot, ask in together.slots(movable.ask, movable.slot):
         load.add(slot, ask.workload)
 
@@ -74,15 +77,15 @@ def rank(
     movable: Movable,
     candidates: Iterable[str],
     nodes: Mapping[str, NodeView],
-    carried: Mapping[str, Load],
+    device_loads: Mapping[str, Load],
     owners: Mapping[Slot, str],
 ) -> Ranking:
-    """Return who may take a slot, the first first.
+    """Return the devices that may take over a slot, in takeover order.
 
-    ``candidates`` are device ids that are alive; ``carried`` is what each runs already.
+    ``candidates`` are the ids of live devices; ``device_loads`` is their current load.
     """
     ask = movable.ask
-    able: list[str] = []
+    eligible: list[str] = []
     reasons: dict[NodeName, str] = {}
     hosts = {
         device
@@ -94,11 +97,13 @@ def rank(
         node = nodes.get(device)
         if node is None:
             continue
-        problem = placement.reason(ask, node, carried.get(device, Load()))
+        problem = placement.reason(ask, node, device_loads.get(device, Load()))
         if movable.follows and device not in hosts:
             problem = f"does not run {movable.follows[0]}, whose volume it shares"
         if problem:
             reasons[node.name] = problem
         else:
-            able.append(device)
-    return Ranking(order=sort_candidates(movable.slot, able, owners), reasons=reasons)
+            eligible.append(device)
+    return Ranking(
+        order=sort_candidates(movable.slot, eligible, owners), reasons=reasons
+    )

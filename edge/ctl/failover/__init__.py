@@ -1,1 +1,1 @@
-"""Open this to change what a lost device will mean, and who votes."""
+"""Failover in edgectl: predicts it for a plan, and manages a site's lease voters."""

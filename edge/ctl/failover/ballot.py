@@ -1,4 +1,4 @@
-"""The voters a deploy names along with it, and what a lost device means with them."""
+"""Chooses the initial voters that a deploy signs for sites with ``strict`` replicas."""
 
 from collections.abc import Mapping
 
@@ -11,7 +11,7 @@ from edge.documents import Voters
 
 
 class Foreseen(msgspec.Struct, frozen=True, kw_only=True):
-    """First voters to hand in, and the sentences a plan has for them."""
+    """The initial voter documents to submit, and the plan's notes on failover."""
 
     documents: tuple[Voters, ...]
     voters: tuple[str, ...]
@@ -21,31 +21,31 @@ class Foreseen(msgspec.Struct, frozen=True, kw_only=True):
 def foresee(
     opened: Fleet, outlook: Outlook, named: Mapping[str, tuple[str, ...]]
 ) -> Foreseen:
-    """Return whom to name where ``strict`` work comes, and what then may be expected.
+    """Choose voters for sites that get ``strict`` replicas, and predict failover.
 
-    Documents of devices and voters must have been fetched if there is such work.
-    ``named`` are the voters that sites get anyway, by their names.
+    If there are such replicas, device and voter documents must already be fetched.
+    ``named`` has the voter names of sites whose voters are set explicitly.
     """
     sites = prospects.strict_sites(outlook)
     rest = {*sites} - named.keys()
-    begun = voting.first(opened.ledger, opened.me, rest) if rest else {}
-    names = voting.names(opened.ledger, sites, begun) | dict(named)
+    initial = voting.first(opened.ledger, opened.me, rest) if rest else {}
+    names = voting.names(opened.ledger, sites, initial) | dict(named)
     return Foreseen(
-        documents=tuple(document(opened, site, begun[site]) for site in begun),
-        voters=tuple(_said(opened, site, names[site]) for site in begun),
+        documents=tuple(document(opened, site, initial[site]) for site in initial),
+        voters=tuple(_describe_voters(opened, site, names[site]) for site in initial),
         prospects=prospects.sentences(msgspec.structs.replace(outlook, voters=names)),
     )
 
 
-def _said(opened: Fleet, site: str, names: tuple[str, ...]) -> str:
-    """Return who votes from now on, and what would be better where something would."""
+def _describe_voters(opened: Fleet, site: str, names: tuple[str, ...]) -> str:
+    """Describe a site's new voters, with advice if the set is not ideal."""
     devices = len(voters.members(opened.ledger, site))
-    said = f"{', '.join(names)} vote at {site} from now on"
-    return "; ".join((said, *voters.remarks(len(names), devices)[1:]))
+    summary = f"{', '.join(names)} vote at {site} from now on"
+    return "; ".join((summary, *voters.remarks(len(names), devices)[1:]))
 
 
 def document(opened: Fleet, site: str, devices: tuple[str, ...]) -> Voters:
-    """Return the next version of a site's voters, not signed yet."""
+    """Return the next version of a site's voter list, unsigned."""
     return Voters(
         fleet=opened.context.fleet,
         site=site,

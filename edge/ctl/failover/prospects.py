@@ -1,9 +1,9 @@
-"""What a workload's failover mode means on the sites at hand, in a sentence or two.
+"""Predicts and describes how each workload fails over at its sites.
 
-The same rules as on the devices (`node.failover.takeover_order`, `node.lease.lease`),
-told ahead of time: where replicas go when one device is lost and all others are there,
-how many must be reached, what a majority is. edgectl imports nothing of the node for
-it; tests hold the two together.
+It covers where replicas go if one device fails while all others are online, how many
+devices must be connected, and what a voter majority is. The takeover order is shared
+with the devices. The other rules mirror `node.failover.takeover_order` and
+`node.lease.lease` without importing them; tests keep them in step.
 """
 
 from collections.abc import Iterator, Mapping
@@ -21,7 +21,7 @@ from edge.placement.takeover_order import sort_candidates
 
 
 class Way(msgspec.Struct, frozen=True, kw_only=True):
-    """Where a slot goes when its device is lost, "" with the reasons why nowhere."""
+    """The device that would take over a slot; if none, "" and each device's reason."""
 
     slot: Slot
     taker: NodeName
@@ -29,7 +29,7 @@ class Way(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Site(msgspec.Struct, frozen=True, kw_only=True):
-    """One site as a deploy will leave it: its approved devices, and what is where."""
+    """One site after the deploy: its approved devices and the replicas on them."""
 
     name: str
     nodes: tuple[NodeView, ...]
@@ -37,58 +37,58 @@ class Site(msgspec.Struct, frozen=True, kw_only=True):
     ids: Mapping[NodeName, str]
     voters: tuple[str, ...]
     joined: frozenset[str] = frozenset()
-    """Deployments whose workloads share a device."""
+    """Deployments whose workloads are co-located on one device."""
 
     def beside(self, slot: Slot) -> tuple[Slot, ...]:
-        """Return the slots that share a device with one, itself included, sorted."""
+        """Return the slots that are co-located with ``slot``, including it, sorted."""
         if deployment_of(slot) not in self.joined:
             return (slot,)
         siblings = (e for e in self.running if deployment_of(e) == deployment_of(slot))
-        own = together.place(slot)
-        return tuple(sorted(each for each in siblings if together.place(each) == own))
+        group = together.place(slot)
+        return tuple(sorted(each for each in siblings if together.place(each) == group))
 
 
 def ways(site: Site, lost: NodeName) -> tuple[Way, ...]:
-    """Return where each slot that may move goes when one device of a site is lost.
+    """Return where each movable slot goes if the device ``lost`` fails.
 
-    One after the other, as on the devices: two of them do not end up on one port.
+    Slots are assigned one by one, as on the devices, so no two get the same port.
     """
-    holders = {slot: each.node for slot, each in site.running.items()}
+    holders = {slot: member.node for slot, member in site.running.items()}
     loads: dict[NodeName, Load] = {}
     for slot, held in site.running.items():
         loads.setdefault(held.node, Load()).add(slot, held.workload)
-    found: list[Way] = []
+    takeovers: list[Way] = []
     for slot, held in sorted(site.running.items()):
         if held.node != lost or held.workload.failover == "none" or "@" in slot:
             continue
         slots = site.beside(slot)
         if slot != slots[0]:
-            continue  # it goes with the first of them
-        way = _way(site, slots, loads, holders)
-        for each in slots:
-            found.append(msgspec.structs.replace(way, slot=each))
-            if way.taker:
-                holders[each] = way.taker
-                load = loads.setdefault(way.taker, Load())
-                load.add(each, site.running[each].workload)
-    return tuple(found)
+            continue  # it moves with the first slot of its group
+        takeover = _predict_takeover(site, slots, loads, holders)
+        for member in slots:
+            takeovers.append(msgspec.structs.replace(takeover, slot=member))
+            if takeover.taker:
+                holders[member] = takeover.taker
+                load = loads.setdefault(takeover.taker, Load())
+                load.add(member, site.running[member].workload)
+    return tuple(takeovers)
 
 
-def _way(
+def _predict_takeover(
     site: Site,
     slots: tuple[Slot, ...],
     loads: Mapping[NodeName, Load],
     holders: Mapping[Slot, NodeName],
 ) -> Way:
-    """Return the first of those that may take a slot, and what shares its device."""
+    """Return the first eligible device for a group of co-located slots."""
     slot, held = slots[0], site.running[slots[0]]
-    one, *others = (
+    first, *others = (
         Ask(deployment=deployment_of(each), workload=site.running[each].workload)
         for each in slots
     )
-    ask = msgspec.structs.replace(one, beside=tuple(others))
+    ask = msgspec.structs.replace(first, beside=tuple(others))
     reasons: dict[NodeName, str] = {}
-    able: list[str] = []
+    eligible: list[str] = []
     for node in site.nodes:
         if node.name == held.node:
             continue
@@ -96,46 +96,46 @@ def _way(
         if why:
             reasons[node.name] = why
         else:
-            able.append(node.name)
-    order = sort_candidates(slot, able, holders, site.ids)
+            eligible.append(node.name)
+    order = sort_candidates(slot, eligible, holders, site.ids)
     return Way(slot=slot, taker=NodeName(order[0] if order else ""), reasons=reasons)
 
 
 PAIR = 2
-NOWHERE = "nowhere to move"
-LOST_MAX = 50  # devices of a site that are lost in turn; all of 1,000 take minutes
-SITES_MAX = 3  # told of; a fleet of a thousand alike sites needs no thousand lines
+NOWHERE = "cannot fail over"
+LOST_MAX = 50  # per site; simulating 1,000 devices would take minutes
+SITES_MAX = 3  # a thousand similar sites need not print a thousand lines
 
 
 class Outlook(msgspec.Struct, frozen=True, kw_only=True):
-    """The fleet as a deploy will leave it."""
+    """The state of the fleet after a deploy, as needed to predict failover."""
 
     deployment: Deployment
     nodes: tuple[NodeView, ...]
     places: Mapping[Slot, NodeName]
-    """Where its slots will be."""
+    """The planned device of each of the deployment's slots."""
     others: Mapping[Slot, Held] = {}
-    """What runs besides it."""
+    """The replicas of other deployments."""
     ids: Mapping[NodeName, str] = {}
-    """Device ids, by which devices draw lots."""
+    """Device name → id, for rendezvous hashing."""
     voters: Mapping[str, tuple[str, ...]] = {}
-    """Site → names of its voters, those that are about to be signed included."""
+    """Site → names of its voters, including those about to be signed."""
     joined: frozenset[str] = frozenset()
-    """Deployments whose workloads share a device."""
+    """Deployments whose workloads are co-located on one device."""
 
 
 def sentences(outlook: Outlook) -> tuple[str, ...]:
-    """Return what each workload that has a place may expect, in the order of names."""
+    """Describe the failover of each placed workload, sorted by name."""
     sites = _sites(outlook)
     return tuple(
-        f"{workload.name}: {said}"
+        f"{workload.name}: {text}"
         for workload in outlook.deployment.workloads
-        for said in _prospect(outlook, workload, sites)
+        for text in _describe_workload(outlook, workload, sites)
     )
 
 
 def strict_sites(outlook: Outlook) -> frozenset[str]:
-    """Return the sites where a ``strict`` replica will be: voters must be there."""
+    """Return the sites that will have a ``strict`` replica, and so need voters."""
     strict = [w for w in outlook.deployment.workloads if w.failover == "strict"]
     if not strict:
         return frozenset()
@@ -146,135 +146,133 @@ def strict_sites(outlook: Outlook) -> frozenset[str]:
     )
 
 
-def least(site: int) -> int:
-    """Return how many of a site must reach each other for work to move at all.
+def least(site_size: int) -> int:
+    """Return how many devices of a site must be connected for failover to happen.
 
-    Half is enough, after one hold more; with less a device is likely alone.
+    Half is enough, after an extra delay; with fewer, a device is probably isolated.
     """
-    return (site + 1) // 2
+    return (site_size + 1) // 2
 
 
-def _prospect(
+def _describe_workload(
     outlook: Outlook, workload: Workload, sites: tuple[Site, ...]
 ) -> Iterator[str]:
     name = outlook.deployment.name
-    here = [
-        (site, found) for site in sites if (found := _slots(site, name, workload.name))
+    placed = [
+        (site, own) for site in sites if (own := _slots(site, name, workload.name))
     ]
-    if here and slot_kinds.is_bound(workload):
-        yield "one on each device: nothing moves when a device is lost"
-    elif here and (services := _followed(outlook.deployment, workload)):
+    if placed and slot_kinds.is_bound(workload):
+        yield "runs on every matching device, so it does not fail over"
+    elif placed and (services := _volume_sharers(outlook.deployment, workload)):
         yield f"runs where {few(services)} runs, because they share a volume"
-    elif here and workload.failover == "none":
-        yield "failover none: when its device is lost, it stays down until that is back"
+    elif placed and workload.failover == "none":
+        yield "no failover; if its device goes down, it waits for that device"
     else:
-        for site, slots in here[:SITES_MAX]:
-            at = f"at {site.name}, " if len(here) > 1 else ""
+        for site, slots in placed[:SITES_MAX]:
+            at = f"at {site.name}, " if len(placed) > 1 else ""
             yield at + _on_site(site, slots, workload)
-        if len(here) > SITES_MAX:
-            yield f"and so on at {len(here) - SITES_MAX} more sites"
+        if len(placed) > SITES_MAX:
+            yield f"likewise at {len(placed) - SITES_MAX} more sites"
 
 
-def _followed(deployment: Deployment, job: Workload) -> list[str]:
+def _volume_sharers(deployment: Deployment, job: Workload) -> list[str]:
     services = volumes.followed_services(deployment.workloads, job)
     return [] if deployment.together else [service.name for service in services]
 
 
 def _on_site(site: Site, slots: tuple[Slot, ...], workload: Workload) -> str:
     if workload.failover == "strict":
-        return _strict(site, slots)
-    moves = _moves(site, slots)
-    return moves if moves.startswith(NOWHERE) else moves + _available(len(site.nodes))
+        return _describe_strict(site, slots)
+    moves = _describe_moves(site, slots)
+    if moves.startswith(NOWHERE):
+        return moves
+    return f"{moves}; {_describe_split_brain(len(site.nodes), workload.name)}"
 
 
-def _strict(site: Site, slots: tuple[Slot, ...]) -> str:
-    """Tell what the voters allow: without them nothing runs."""
+def _describe_strict(site: Site, slots: tuple[Slot, ...]) -> str:
+    """Describe ``strict`` failover, which needs a lease from the site's voters."""
     voters, count, need = site.voters, len(site.voters), majority(len(site.voters))
     if not count:
         return f"does not run: {site.name} has no voters; see `edgectl site voters`"
     if count == 1:
         return (
-            f"{voters[0]} alone grants leases: while it is lost, this runs nowhere;"
-            f" otherwise {_moves(site, slots)}"
+            f"stops if {voters[0]}, the only voter, goes down;"
+            f" otherwise {_describe_moves(site, slots)}"
         )
     if count == PAIR:
         return (
-            f"if {voters[0]} or {voters[1]} is lost, it stops and does not move: a"
-            f" majority of 2 is 2; a third voter (a witness) at {site.name} mends that"
+            f"stops without failover if {voters[0]} or {voters[1]} goes down, as it"
+            f" needs both voters; add a third voter (a witness) at {site.name}"
         )
     half = least(len(site.nodes))
-    moves = _moves(site, slots)
-    is_braked = half > need and not moves.startswith(NOWHERE)
-    also = f"; moves only where {half} of {len(site.nodes)} devices are"
+    moves = _describe_moves(site, slots)
+    needs_half = half > need and not moves.startswith(NOWHERE)
+    also = f"; failover needs {half} of {len(site.nodes)} devices connected"
     return (
-        f"{moves}; runs only where {need} of {count} voters"
-        f" ({few(voters)}) are reached, never twice{also if is_braked else ''}"
+        f"{moves}; never runs twice, and needs {need} of {count} voters"
+        f" ({few(voters)}){also if needs_half else ''}"
     )
 
 
-def _available(site: int) -> str:
-    """Return what a partition means, by how many devices the site has."""
-    if site == PAIR:
+def _describe_split_brain(site_size: int, workload: str) -> str:
+    """Describe what a network split means for ``available`` failover."""
+    if site_size == PAIR:
         return (
-            "; two devices cannot tell a lost one from a cut line: the other waits one"
-            " hold more, and both may run it while the line is cut"
+            "warning: with only two devices, a network split looks like a failure,"
+            f" so both may run {workload} until the split ends"
         )
     return (
-        f"; moves only where {least(site)} of {site} devices reach each other, and may"
-        " run twice while the site is divided"
+        f"needs {least(site_size)} of {site_size} devices connected, and may run twice"
+        " during a network split"
     )
 
 
-def _moves(site: Site, slots: tuple[Slot, ...]) -> str:
-    """Return where the replicas would go, or why nowhere."""
+def _describe_moves(site: Site, slots: tuple[Slot, ...]) -> str:
+    """Describe where the replicas would fail over to, or why they cannot."""
     if len(site.nodes) == 1:
-        return f"{NOWHERE}: its device is alone at its site"
+        return f"{NOWHERE}: its site has only one device"
     holders = sorted({site.running[slot].node for slot in slots})
-    lost = holders[:LOST_MAX]
-    found = {way.slot: way for name in lost for way in ways(site, name)}
-    judged = [found[slot] for slot in slots if slot in found]
-    gone = [way for way in judged if way.taker]
-    stuck = [way for way in judged if not way.taker]
-    if not gone:
+    by_slot = {e.slot: e for name in holders[:LOST_MAX] for e in ways(site, name)}
+    takeovers = [by_slot[slot] for slot in slots if slot in by_slot]
+    moved = [each for each in takeovers if each.taker]
+    stuck = [each for each in takeovers if not each.taker]
+    if not moved:
         return f"{NOWHERE}: {_why(stuck[0].reasons)}"
-    moves = f"if its device is lost, {_gone(gone, is_one=len(slots) == 1)}"
+    targets = few(f"{replica_of(each.slot)} → {each.taker}" for each in moved)
+    moves = f"fails over if a device goes down ({targets})"
+    if len(slots) == 1:
+        moves = f"fails over to {moved[0].taker} if {holders[0]} goes down"
     if len(holders) > LOST_MAX:
-        moves = f"{moves}, by {LOST_MAX} of {len(holders)} devices that were tried"
+        moves = f"{moves}, checked for {LOST_MAX} of {len(holders)} devices"
     if not stuck:
         return moves
-    replicas = few(replica_of(way.slot) for way in stuck)
-    return f"{moves}; {NOWHERE} for {replicas}: {_why(stuck[0].reasons)}"
-
-
-def _gone(gone: list[Way], *, is_one: bool) -> str:
-    if is_one:
-        return f"it moves to {gone[0].taker}"
-    return f"it moves ({few(f'{replica_of(w.slot)} → {w.taker}' for w in gone)})"
+    replicas = few(replica_of(each.slot) for each in stuck)
+    return f"{moves}; {replicas} {NOWHERE}: {_why(stuck[0].reasons)}"
 
 
 def _sites(outlook: Outlook) -> tuple[Site, ...]:
-    """Return the sites, each with the devices that count when it is divided."""
+    """Return the sites, each with its approved devices, which count in a split."""
     running: dict[Slot, Held] = dict(outlook.others)
-    works = {each.name: each for each in outlook.deployment.workloads}
+    workloads = {replica.name: replica for replica in outlook.deployment.workloads}
     for slot, name in outlook.places.items():
-        running[slot] = Held(node=name, workload=works[workload_of(slot)])
+        running[slot] = Held(node=name, workload=workloads[workload_of(slot)])
     nodes: dict[str, list[NodeView]] = {}
     for node in outlook.nodes:
         nodes.setdefault(node.site, []).extend([node] if node.ready else [])
     site_of = {node.name: node.site for node in outlook.nodes}
     held: dict[str, dict[Slot, Held]] = {}
-    for slot, each in sorted(running.items()):
-        held.setdefault(site_of.get(each.node, ""), {})[slot] = each
+    for slot, replica in sorted(running.items()):
+        held.setdefault(site_of.get(replica.node, ""), {})[slot] = replica
     return tuple(
         Site(
             name=site,
-            nodes=tuple(found),
+            nodes=tuple(members),
             running=held.get(site, {}),
             ids=outlook.ids,
             voters=outlook.voters.get(site, ()),
             joined=outlook.joined,
         )
-        for site, found in sorted(nodes.items())
+        for site, members in sorted(nodes.items())
     )
 
 
@@ -287,8 +285,8 @@ def _slots(site: Site, deployment: str, workload: str) -> tuple[Slot, ...]:
 
 
 def _why(reasons: Mapping[NodeName, str]) -> str:
-    """Return reasons with the devices they are about."""
+    """Format the reasons, each followed by the devices that it applies to."""
     by_reason: dict[str, list[str]] = {}
     for name, why in sorted(reasons.items()):
         by_reason.setdefault(why, []).append(name)
-    return "; ".join(f"{why} ({few(found)})" for why, found in by_reason.items())
+    return "; ".join(f"{why} ({few(names)})" for why, names in by_reason.items())

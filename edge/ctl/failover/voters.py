@@ -1,11 +1,11 @@
-"""Whose grants make the lease of a ``strict`` replica: which voters to name, and why.
+"""Chooses and validates the voters that grant leases to ``strict`` replicas.
 
-- A first version may name any devices of the site; each later one adds or removes one.
-  Majorities of two neighbouring versions then always share a voter.
-- A voter is an approved member of the site. A *witness* is no kind of its own: it is a
-  device that is cordoned, so that it votes and runs nothing.
-- With n voters a lease needs n // 2 + 1 of them: an even number survives no more losses
-  than the odd number below it.
+- The first voter list may name any devices of the site. Each later version adds or
+  removes one, so majorities of two consecutive versions always share a voter.
+- A voter is an approved member of the site. A *witness* is simply a cordoned device,
+  which votes but runs nothing.
+- With n voters a lease needs n // 2 + 1 of them. An even number tolerates no more
+  failures than the odd number below it.
 """
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
@@ -18,12 +18,12 @@ from edge.documents import Voters
 from edge.errors import ConfigError
 from edge.trust import Ledger
 
-INITIAL_MAX = 5  # more voters survive more losses, and each renewal asks all of them
-VOTERS_MAX = 15  # `edge.documents.Voters` carries no more
+INITIAL_MAX = 5  # more tolerate more failures, but each renewal asks them all
+VOTERS_MAX = 15  # the limit of `edge.documents.Voters`
 
 
 class Wish(msgspec.Struct, frozen=True, kw_only=True):
-    """What an operator asked for: names of devices, at most one of the three."""
+    """A requested change of voters, by device name; at most one field is set."""
 
     named: tuple[str, ...] = ()
     added: str = ""
@@ -31,7 +31,7 @@ class Wish(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def members(ledger: Ledger, site: str) -> tuple[Device, ...]:
-    """Return the approved devices of a site, by name."""
+    """Return the approved devices of a site, sorted by name."""
     return tuple(
         each
         for each in approval.devices(ledger)
@@ -39,35 +39,36 @@ def members(ledger: Ledger, site: str) -> tuple[Device, ...]:
     )
 
 
-def initial(found: Iterable[Device]) -> tuple[str, ...]:
+def initial(devices: Iterable[Device]) -> tuple[str, ...]:
     """Return the ids of a site's first voters: all its devices, or the first five."""
-    ordered = sorted(found, key=lambda each: each.name)
+    ordered = sorted(devices, key=lambda each: each.name)
     return tuple(each.id for each in ordered[:INITIAL_MAX])
 
 
 def majority(count: int) -> int:
-    """Return how many of so many voters a lease needs."""
+    """Return how many of ``count`` voters must grant a lease."""
     return count // 2 + 1
 
 
 def chosen(
     before: Voters | None,
-    wish: Wish,
+    request: Wish,
     site: str,
     found: Sequence[Device],
     names: Mapping[str, str],
 ) -> tuple[str, ...]:
-    """Return the ids of the voters that were asked for; raise `ConfigError` if not.
+    """Return the ids of the requested voters; raise `ConfigError` if invalid.
 
-    ``names`` are name → id of every device ever known: one that is gone can leave.
+    ``names`` maps name → id for every device ever known, so that a revoked device can
+    still be removed.
     """
-    kept = before.voters if before else ()
-    if wish.named:
-        wanted = _ids(wish.named, site, found, kept)
-    elif wish.added:
-        wanted = (*kept, *_ids((wish.added,), site, found))
+    current = before.voters if before else ()
+    if request.named:
+        wanted = _ids(request.named, site, found, current)
+    elif request.added:
+        wanted = (*current, *_ids((request.added,), site, found))
     else:
-        wanted = _without(kept, wish.removed, site, names)
+        wanted = _without(current, request.removed, site, names)
     _check(before, wanted, names)
     return wanted
 
@@ -75,86 +76,85 @@ def chosen(
 def steps(
     before: Sequence[str], after: Sequence[str], heard: Collection[str]
 ) -> tuple[tuple[str, ...], ...]:
-    """Return the versions that lead to other voters, each one voter from the last.
+    """Return the voter lists that lead from ``before`` to ``after``, one change each.
 
-    Those that are ``heard`` come first and go last, so that a majority can answer.
+    ``online`` devices are added first and removed last, so a majority stays reachable.
     """
     if not before:
         return (tuple(after),)
-    now, found = tuple(before), []
+    now, versions = tuple(before), []
     while changes := {*now} ^ {*after}:
-        able = (e for e in changes if len(now) != (1 if e in now else VOTERS_MAX))
-        _, _, one = min(((e in heard) == (e in now), e in now, e) for e in able)
-        now = tuple(e for e in now if e != one) if one in now else (*now, one)
-        found.append(now)
-    return tuple(found)
+        allowed = (e for e in changes if len(now) != (1 if e in now else VOTERS_MAX))
+        _, _, voter = min(((e in heard) == (e in now), e in now, e) for e in allowed)
+        now = tuple(e for e in now if e != voter) if voter in now else (*now, voter)
+        versions.append(now)
+    return tuple(versions)
 
 
 def remarks(voters: int, devices: int) -> tuple[str, ...]:
-    """Return what so many voters mean for a site of so many devices, as sentences."""
+    """Describe the fault tolerance of ``voters`` voters at a site of ``devices``."""
     need, lost = majority(voters), voters - majority(voters)
-    said = [f"a lease needs {need} of {voters} voters: {_losses(lost)}"]
-    if voters == 2:  # noqa: PLR2004 - the case people ask about
-        said.append(
-            "two voters are a majority only together; a witness, a third device that "
-            "is cordoned, lets either be lost"
+    notes = [f"a lease needs {need} of {voters} voters: {lost or 'none'} may fail"]
+    if voters == 2:  # noqa: PLR2004 - the most common question
+        notes.append(
+            "with two voters both must be online; add a witness (a third, cordoned "
+            "device) so that either may fail"
         )
     elif voters % 2 == 0:
-        said.append(f"{voters - 1} voters survive as many losses: an odd number is due")
+        notes.append(f"use an odd number: {voters - 1} voters tolerate as many faults")
     if devices > voters and voters < INITIAL_MAX:
-        said.append(f"{devices - voters} devices of the site have no vote")
-    return tuple(said)
+        notes.append(f"{devices - voters} devices of the site have no vote")
+    return tuple(notes)
 
 
 def _ids(
-    wanted: Iterable[str], site: str, found: Sequence[Device], kept: Sequence[str] = ()
+    wanted: Iterable[str],
+    site: str,
+    devices: Sequence[Device],
+    current: Sequence[str] = (),
 ) -> tuple[str, ...]:
-    known = {each.name: each.id for each in found} | {
-        each.id: each.id for each in found
+    known = {each.name: each.id for each in devices} | {
+        each.id: each.id for each in devices
     }
     for name in wanted:
         if name not in known:
-            problem = f"cannot let {name!r} vote: no approved device of {site}"
+            problem = f"cannot make {name!r} a voter: not an approved device of {site}"
             raise ConfigError(f"{problem}; see `edgectl get nodes`")
     ids = {known[name] for name in wanted}
-    stays = [each for each in kept if each in ids]
-    return tuple(stays + sorted(ids - set(stays), key=lambda each: _name(each, found)))
+    stays = [each for each in current if each in ids]
+    return tuple(
+        stays + sorted(ids - set(stays), key=lambda each: _name(each, devices))
+    )
 
 
 def _without(
-    kept: Sequence[str], name: str, site: str, names: Mapping[str, str]
+    current: Sequence[str], name: str, site: str, names: Mapping[str, str]
 ) -> tuple[str, ...]:
-    gone = names.get(name, name)
-    if gone not in kept:
+    removed = names.get(name, name)
+    if removed not in current:
         raise ConfigError(f"cannot remove voter {name!r}: {site} has no such voter")
-    if len(kept) == 1:
+    if len(current) == 1:
         raise ConfigError(f"cannot remove voter {name!r}: it is the last one of {site}")
-    return tuple(each for each in kept if each != gone)
+    return tuple(each for each in current if each != removed)
 
 
 def _check(
     before: Voters | None, wanted: Sequence[str], names: Mapping[str, str]
 ) -> None:
-    """Refuse here what every device would refuse."""
+    """Raise for a voter list that every device would reject."""
     if len(wanted) > VOTERS_MAX:
-        raise ConfigError(f"cannot name {len(wanted)} voters: at most {VOTERS_MAX}")
+        raise ConfigError(f"cannot have {len(wanted)} voters: at most {VOTERS_MAX}")
     if len(set(wanted)) < len(wanted):
-        raise ConfigError("cannot add the voter: it votes already")
+        raise ConfigError("cannot add the voter: it is already a voter")
     changed = set(wanted) ^ set(before.voters) if before else set()
     if len(changed) <= 1:
         return
     by_id = {device: name for name, device in names.items()}
-    said = ", ".join(sorted(by_id.get(each, each) for each in changed))
-    problem = f"cannot change {len(changed)} voters at once ({said})"
+    changed_names = ", ".join(sorted(by_id.get(each, each) for each in changed))
+    problem = f"cannot change {len(changed)} voters at once ({changed_names})"
     reason = "majorities before and after must share a voter"
     raise ConfigError(f"{problem}: {reason}; use --add and --remove, one at a time")
 
 
-def _losses(lost: int) -> str:
-    if not lost:
-        return "none may be lost"
-    return f"{lost} may be lost"
-
-
-def _name(device: str, found: Sequence[Device]) -> str:
-    return next((each.name for each in found if each.id == device), device)
+def _name(device: str, devices: Sequence[Device]) -> str:
+    return next((each.name for each in devices if each.id == device), device)

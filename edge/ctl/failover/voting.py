@@ -1,8 +1,8 @@
-"""How the voters of a site stand: who they are, who knows of them, what they mean.
+"""The status of a site's voters: the list, its quorum, and which devices hold it.
 
-A next version waits until a majority of the newest one's voters holds that: then nobody
-can still collect a majority of the version before (`edge.ctl.failover.voters` lets it
-change by one voter only).
+A new voter list must wait until a majority of the current voters holds the current one.
+After that, no device can collect a majority under the previous list, because
+`edge.ctl.failover.voters` allows only one change per version.
 """
 
 from collections.abc import Iterable, Mapping
@@ -16,24 +16,24 @@ from edge.trust import Ledger, authority
 
 
 class Standing(msgspec.Struct, frozen=True, kw_only=True):
-    """The voters of a site; what `edgectl site voters -o json` prints."""
+    """The voters of a site, as printed by `edgectl site voters -o json`."""
 
     site: str
     version: int = 0
-    """0: nobody was named yet."""
+    """0 if the site has no voters yet."""
     voters: tuple[str, ...] = ()
-    """Names; of a device that is no member any more, its id."""
+    """Device names, or the id of a device that is no longer a member."""
     majority: int = 0
     may_be_lost: int = 0
-    """So many voters may be silent while a lease still comes about."""
+    """How many voters may be down while a lease can still be granted."""
     held_by: tuple[str, ...] = ()
-    """Voters that said that they hold this version."""
+    """The voters that report holding this version."""
     gone: tuple[str, ...] = ()
-    """Voters that are no approved members of the site any more."""
+    """The voters that are no longer approved members of the site."""
 
 
 def standing(ledger: Ledger, site: str, rows: Iterable[NodeRow] = ()) -> Standing:
-    """Return the voters of a site, by the newest document and the devices' reports."""
+    """Return a site's voter status, from the newest document and device reports."""
     document = ledger.voters.get(site)
     if document is None:
         return Standing(site=site)
@@ -55,83 +55,84 @@ def standing(ledger: Ledger, site: str, rows: Iterable[NodeRow] = ()) -> Standin
 
 
 def concerned(ledger: Ledger, rows: Iterable[ReplicaRow]) -> tuple[str, ...]:
-    """Return the sites that have voters, or should: ``strict`` replicas are there."""
+    """Return the sites that have voters or ``strict`` replicas."""
     strict = {
         (each.name, workload.name)
         for each in ledger.deployments.values()
         for workload in each.workloads
         if workload.failover == "strict"
     }
-    there = {row.site for row in rows if (row.deployment, row.workload) in strict}
-    return tuple(sorted({*there, *ledger.voters} - {""}))
+    with_strict = {row.site for row in rows if (row.deployment, row.workload) in strict}
+    return tuple(sorted({*with_strict, *ledger.voters} - {""}))
 
 
 def first(
     ledger: Ledger, operator: Operator, sites: Iterable[str]
 ) -> dict[str, tuple[str, ...]]:
-    """Return site → device ids to name where ``strict`` work comes and nobody votes.
+    """Return site → device ids of the initial voters, for sites that have none.
 
-    Left out are sites that this operator's scope does not reach, or where nobody is
-    approved yet: `edge.ctl.failover.prospects` says that nothing ``strict`` runs there.
+    Sites outside the operator's scope or without approved devices are skipped; the
+    failover prediction then reports that ``strict`` replicas cannot run there.
     """
-    found: dict[str, tuple[str, ...]] = {}
+    voters_by_site: dict[str, tuple[str, ...]] = {}
     for site in sorted(set(sites) - ledger.voters.keys()):
         devices = voters.initial(voters.members(ledger, site))
-        is_reached = authority.covers_device(operator.scope, site, {})
-        if devices and is_reached and not ledger.is_hidden(f"voters/{site}"):
-            found[site] = devices
-    return found
+        in_scope = authority.covers_device(operator.scope, site, {})
+        if devices and in_scope and not ledger.is_hidden(f"voters/{site}"):
+            voters_by_site[site] = devices
+    return voters_by_site
 
 
 def names(
-    ledger: Ledger, sites: Iterable[str], begun: Mapping[str, tuple[str, ...]]
+    ledger: Ledger, sites: Iterable[str], initial: Mapping[str, tuple[str, ...]]
 ) -> dict[str, tuple[str, ...]]:
-    """Return site → names of its voters, those about to be named included."""
-    called = {each.member.device: each.member.name for each in ledger.members.values()}
-    found: dict[str, tuple[str, ...]] = {}
+    """Return site → names of its voters, including those about to be signed."""
+    known = {each.member.device: each.member.name for each in ledger.members.values()}
+    by_site: dict[str, tuple[str, ...]] = {}
     for site in sorted(set(sites)):
-        held = ledger.voters.get(site)
-        devices = held.voters if held else begun.get(site, ())
+        current = ledger.voters.get(site)
+        devices = current.voters if current else initial.get(site, ())
         if devices:
-            found[site] = tuple(sorted(called.get(each, each) for each in devices))
-    return found
+            by_site[site] = tuple(sorted(known.get(each, each) for each in devices))
+    return by_site
 
 
-def unfinished(now: Standing) -> str:
-    """Return why a next version must wait, "" when it need not."""
-    if len(now.held_by) >= now.majority:
+def unfinished(status: Standing) -> str:
+    """Return why the next voter change must wait, or ""."""
+    if len(status.held_by) >= status.majority:
         return ""
-    lacking = sorted(set(now.voters) - set(now.held_by))
+    lacking = sorted(set(status.voters) - set(status.held_by))
+    reached = f"reached {len(status.held_by)} of {len(status.voters)} voters"
     return (
-        f"version {now.version} reached {len(now.held_by)} of {len(now.voters)} voters"
-        f" and {now.majority} must hold it first (not yet: {', '.join(lacking)})"
+        f"version {status.version} {reached} and {status.majority} must hold it first"
+        f" (not yet: {', '.join(lacking)})"
     )
 
 
-def meaning(now: Standing) -> str:
-    """Return what these voters mean, as a sentence."""
-    count, names = len(now.voters), ", ".join(now.voters)
+def meaning(status: Standing) -> str:
+    """Describe how many voters a lease needs, and how many may fail."""
+    count, names = len(status.voters), ", ".join(status.voters)
     if not count:
-        return f"site {now.site} has no voters: no strict replica can run there"
+        return f"site {status.site} has no voters: no strict replica can run there"
     if count == 1:
         return (
-            f"{names} alone grants leases: while it is lost no strict replica runs at"
-            f" {now.site}; what runs on others moves when they are lost"
+            f"{names} is the only voter: while it is down no strict replica runs at"
+            f" {status.site}; replicas on other devices still fail over"
         )
-    if not now.may_be_lost:
+    if not status.may_be_lost:
         return (
-            f"a majority of {count} is {now.majority}: while"
-            f" {' or '.join(now.voters)} is lost no strict replica runs at {now.site};"
-            " a witness, a third device that is cordoned, lets either be lost"
+            f"a majority of {count} is {status.majority}: while"
+            f" {' or '.join(status.voters)} is down no strict replica runs at"
+            f" {status.site}; a witness (a third, cordoned device) lets either fail"
         )
-    return f"{now.majority} of {names} make a lease: {now.may_be_lost} may be lost"
+    return f"a lease needs {status.majority} of {names}: {status.may_be_lost} may fail"
 
 
 def difference(before: Standing, after: Standing) -> str:
-    """Return what changes between two versions, in names."""
+    """Describe which voters are added and removed between two versions."""
     if not before.version:
         return f"site {after.site}: {', '.join(after.voters)} vote"
     new, old = set(after.voters), set(before.voters)
     added = [f"{name} votes" for name in sorted(new - old)]
-    removed = [f"{name} votes no more" for name in sorted(old - new)]
+    removed = [f"{name} no longer votes" for name in sorted(old - new)]
     return f"site {after.site}: {', '.join((*added, *removed))}"

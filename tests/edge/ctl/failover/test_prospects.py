@@ -48,7 +48,7 @@ def said(*names, **changes):
 
 def test_none_stays_down():
     """Whatever the site."""
-    assert "stays down" in said("n1", "n2", "n3", failover="none")
+    assert "waits for that device" in said("n1", "n2", "n3", failover="none")
 
 
 def test_every_moves_nowhere():
@@ -58,49 +58,49 @@ def test_every_moves_nowhere():
     found = prospects.sentences(
         Outlook(deployment=asked, nodes=(node("n1"),), places=places)
     )
-    assert found == ("web: one on each device: nothing moves when a device is lost",)
+    assert found == ("web: runs on every matching device, so it does not fail over",)
 
 
 def test_a_device_alone_has_no_neighbour():
     """Another site does not count."""
     text = said("n1", node("n2", site="away"), failover="available")
-    assert text == "web: nowhere to move: its device is alone at its site"
+    assert text == "web: cannot fail over: its site has only one device"
 
 
 def test_available_on_two_devices_may_run_twice():
     """A lost device and a cut line look the same from there."""
     text = said("n1", "n2", failover="available")
-    assert "if its device is lost, it moves to n2" in text
-    assert "one hold more" in text
-    assert "both may run it while the line is cut" in text
+    assert "fails over to n2" in text
+    assert "; warning: with only two devices" in text
+    assert "both may run web until the split ends" in text
 
 
 def test_available_on_five_devices_moves_where_three_are():
     """A device that reaches fewer takes nothing."""
     text = said("n1", "n2", "n3", "n4", "n5", failover="available")
-    assert "moves only where 3 of 5 devices reach each other" in text
+    assert "needs 3 of 5 devices connected" in text
 
 
 def test_strict_on_two_devices_does_not_move():
     """A majority of 2 is 2, and the copy that is left stops as well."""
     text = said("n1", "n2", failover="strict", voters=("n1", "n2"))
-    assert "if n1 or n2 is lost, it stops and does not move: a majority of 2" in text
-    assert "a third voter (a witness) at home mends that" in text
+    assert "stops without failover if n1 or n2 goes down" in text
+    assert "add a third voter (a witness) at home" in text
 
 
 def test_strict_with_one_voter_names_it():
     """What is lost with it."""
     text = said("n1", "n2", failover="strict", voters=("n2",))
-    assert "n2 alone grants leases" in text
+    assert "stops if n2, the only voter, goes down" in text
 
 
 def test_strict_with_three_voters_moves_and_never_runs_twice():
     """While two of them reach each other."""
     names = ("n1", "n2", "n3")
     text = said(*names, failover="strict", voters=names)
-    assert "it moves to n" in text
-    assert "runs only where 2 of 3 voters (n1, n2, n3) are reached, never twice" in text
-    assert "moves only" not in text
+    assert "fails over to n" in text
+    assert "never runs twice, and needs 2 of 3 voters (n1, n2, n3)" in text
+    assert "devices connected" not in text
 
 
 def test_strict_without_voters_does_not_run():
@@ -112,9 +112,9 @@ def test_a_port_that_every_device_has_taken_leaves_nowhere_to_move():
     """The replica on each device holds it."""
     names, port = ("n1", "n2", "n3"), Port(host=8080, container=80)
     text = said(*names, places=names, failover="available", ports=(port,))
-    assert text.startswith("web: nowhere to move: port 8080")
+    assert text.startswith("web: cannot fail over: port 8080")
     assert "web/web.2 (n2)" in text
-    assert "moves only" not in text
+    assert "devices connected" not in text
 
 
 def test_work_that_fits_on_one_device_only_has_nowhere_to_move():
@@ -123,7 +123,7 @@ def test_work_that_fits_on_one_device_only_has_nowhere_to_move():
     text = said(
         "n1", small, failover="available", resources=Resources(memory=512 * MIB)
     )
-    assert "nowhere to move: needs 512 MiB, has 64 MiB free (n2)" in text
+    assert "cannot fail over: needs 512 MiB, has 64 MiB free (n2)" in text
 
 
 def test_what_runs_besides_takes_room_too():
@@ -132,13 +132,13 @@ def test_what_runs_besides_takes_room_too():
     others = {Slot("big/big.1"): Held(node=NodeName("n2"), workload=big)}
     asked = Resources(memory=512 * MIB)
     text = said("n1", "n2", failover="available", resources=asked, others=others)
-    assert "nowhere to move" in text
+    assert "cannot fail over" in text
 
 
 def test_a_device_that_waits_for_approval_takes_nothing_and_counts_for_nothing():
     """It is no member of the site yet."""
     text = said("n1", node("n2", ready=False), failover="available")
-    assert "alone" in text
+    assert "only one device" in text
 
 
 def view(site, lost):
@@ -184,7 +184,7 @@ def test_strict_with_few_voters_also_needs_half_of_the_site():
     """The brake holds for it too."""
     names = tuple(f"n{each}" for each in range(1, 8))
     text = said(*names, failover="strict", voters=names[:3])
-    assert text.endswith("never twice; moves only where 4 of 7 devices are")
+    assert text.endswith("; failover needs 4 of 7 devices connected")
 
 
 def test_two_replicas_of_one_device_do_not_share_the_last_place():
@@ -197,7 +197,7 @@ def test_two_replicas_of_one_device_do_not_share_the_last_place():
         failover="available",
         resources=Resources(memory=400 * MIB),
     )
-    assert "(web.1 → n2); nowhere to move for web.2: needs 400 MiB" in text
+    assert "(web.1 → n2); web.2 cannot fail over: needs 400 MiB" in text
 
 
 def test_a_fleet_of_many_sites_is_told_in_a_few_lines():
@@ -207,8 +207,8 @@ def test_a_fleet_of_many_sites_is_told_in_a_few_lines():
     asked = outlook(*names, places=places, failover="available")
     found = prospects.sentences(asked)
     assert len(found) == 4
-    assert found[0].startswith("web: at s0, nowhere to move")
-    assert found[-1] == "web: and so on at 6 more sites"
+    assert found[0].startswith("web: at s0, cannot fail over")
+    assert found[-1] == "web: likewise at 6 more sites"
 
 
 def test_only_sites_of_strict_work_need_voters():
@@ -222,9 +222,9 @@ def test_a_site_of_a_thousand_is_told_by_a_few():
     """Trying to lose each of its devices would take minutes; it is said."""
     names = [f"n{number}" for number in range(1, 1001)]
     text = said(*names, places=tuple(names), failover="available")
-    assert "by 50 of 1000 devices that were tried" in text
+    assert "checked for 50 of 1000 devices" in text
     few = said(*names[:50], places=tuple(names[:50]), failover="available")
-    assert "were tried" not in few
+    assert "checked for" not in few
 
 
 NAMES = ("n1", "n2", "n3", "n4")
@@ -324,8 +324,8 @@ def test_what_a_site_has_one_of_moves_inside_of_it():
         )
     )
     home, shop = found
-    assert home.startswith("web: at home, if its device is lost, it moves to n2")
-    assert shop == "web: at shop, nowhere to move: its device is alone at its site"
+    assert home.startswith("web: at home, fails over to n2")
+    assert shop == "web: at shop, cannot fail over: its site has only one device"
 
 
 def test_what_is_together_moves_together():

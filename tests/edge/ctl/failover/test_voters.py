@@ -96,13 +96,15 @@ def test_two_changes_at_once_are_refused_with_the_names():
 
 def test_a_stranger_gets_no_vote():
     """It is no approved device of the site."""
-    with pytest.raises(ConfigError, match="'n9' vote: no approved device of home"):
+    with pytest.raises(
+        ConfigError, match="'n9' a voter: not an approved device of home"
+    ):
         chosen(None, named=("n1", "n9"))
 
 
 def test_a_voter_does_not_vote_twice():
     """It would count as two."""
-    with pytest.raises(ConfigError, match="votes already"):
+    with pytest.raises(ConfigError, match="already a voter"):
         chosen(a.voters(N1, N2), added="n2")
 
 
@@ -126,13 +128,13 @@ def test_nobody_leaves_who_was_no_voter():
 def test_two_voters_are_told_of_the_witness():
     """It is the one thing that helps a site of two devices."""
     said = " ".join(voters.remarks(2, 2))
-    assert "needs 2 of 2 voters: none may be lost" in said
+    assert "needs 2 of 2 voters: none may fail" in said
     assert "witness" in said
 
 
 def test_an_even_number_is_told_why_odd_is_better():
     """Four survive one loss, like three."""
-    assert any("3 voters survive as many" in each for each in voters.remarks(4, 4))
+    assert any("3 voters tolerate as many" in each for each in voters.remarks(4, 4))
     assert len(voters.remarks(3, 3)) == 1
 
 

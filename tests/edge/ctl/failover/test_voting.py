@@ -37,19 +37,19 @@ def test_nobody_named_is_version_nought():
 def test_two_voters_are_explained():
     """The word witness says what would help."""
     said = voting.meaning(standing(N1, N2))
-    assert said.startswith("a majority of 2 is 2: while n1 or n2 is lost")
+    assert said.startswith("a majority of 2 is 2: while n1 or n2 is down")
     assert "witness" in said
 
 
 def test_three_voters_say_how_many_may_be_lost():
     """In names and numbers."""
     said = voting.meaning(standing(N1, N2, N3))
-    assert said == "2 of n1, n2, n3 make a lease: 1 may be lost"
+    assert said == "a lease needs 2 of n1, n2, n3: 1 may fail"
 
 
 def test_one_voter_is_told_to_be_the_only_one():
     """What is lost with it."""
-    assert voting.meaning(standing(N1)).startswith("n1 alone grants leases")
+    assert voting.meaning(standing(N1)).startswith("n1 is the only voter")
 
 
 def test_next_version_waits_for_a_majority_that_holds_this_one():
@@ -81,7 +81,7 @@ def test_difference_is_told_in_names():
     """Who votes, who does no more."""
     one, two = standing(N1, N2), standing(N2, N3)
     assert voting.difference(standing(), one) == "site home: n1, n2 vote"
-    assert voting.difference(one, two) == "site home: n3 votes, n1 votes no more"
+    assert voting.difference(one, two) == "site home: n3 votes, n1 no longer votes"
 
 
 def first(known, *sites, **scope):
