@@ -1,1 +1,1 @@
-"""Open this to change how a rollout is watched and controlled."""
+"""Rollouts in edgectl: progress output, outcomes, and pause, promote and abort."""

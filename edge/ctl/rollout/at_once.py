@@ -1,11 +1,12 @@
-"""A version that goes everywhere at once, as a rollout of one wave.
+"""Presents a deploy without rollout settings as a rollout of one wave.
 
-Its devices have no trial to tell of, so what the replicas do decides:
+Its devices report no bake time, so the replica states decide:
 
-- Done: every expected replica runs the version, and is healthy if it can say so.
-- Failed: a device said that it cannot run it, or that it ends again and again. Its last
-  lines come with that. Devices of the first release do not say it: there a replica was
-  started again so often that patience only hides the reason.
+- Done: every expected replica runs the revision, and passes its health check if it has
+  one.
+- Failed: a device reported that it cannot run the replica, or a crash loop, with the
+  last log lines. Devices of the first release do not report that; there, too many
+  restarts count as failure.
 """
 
 from collections.abc import Mapping, Sequence
@@ -19,34 +20,36 @@ from edge.names import workload_of
 from edge.runs import needs
 
 RESTARTS_MAX = 6
-"""Restarts of one version before it counts as failed though its device does not say so.
-That says it after three, and gets some time to read the last lines."""
+"""Restarts after which a replica counts as failed even without a failure report.
+
+A current device reports after three; the margin lets it collect the last log lines.
+"""
 
 
 def stage(status: Status, workloads: Sequence[Workload]) -> Stage:
-    """Return where the newest version stands, with a unit for each replica it wants."""
+    """Return the rollout state of the newest revision, with one unit per replica."""
     failing = {(each.slot, each.node): each for each in status.failures}
-    jobs = _awaited(workloads)
-    found = tuple(
+    jobs = _awaited_jobs(workloads)
+    replicas = tuple(
         _unit(row, status.version, failing, is_job=row.workload in jobs)
         for row in status.replicas
         if row.wanted
     )
-    # What has no device is explained by the hub, and nobody waits for it.
-    is_up = all(each.proved for each in found if each.node)
+    # The hub explains unscheduled replicas; they are not waited for.
+    is_up = all(each.proved for each in replicas if each.node)
     phase = "done" if is_up and _is_decided(status, workloads) else "rolling"
     return Stage(
         name=status.name,
         version=status.version,
-        phase="failed" if any(each.bad for each in found) else phase,
+        phase="failed" if any(each.bad for each in replicas) else phase,
         wave=1,
         waves=1,
-        units=found,
+        units=replicas,
     )
 
 
-def _awaited(workloads: Sequence[Workload]) -> set[str]:
-    """Return the jobs whose end a deploy waits for."""
+def _awaited_jobs(workloads: Sequence[Workload]) -> set[str]:
+    """Return the jobs whose completion a deploy waits for."""
     known = {each.name: each for each in workloads}
     causes = {e.name: known[needs.first(e.name, known)].run for e in workloads if e.run}
     return {name for name, cause in causes.items() if cause and cause.is_once}
@@ -59,12 +62,12 @@ def _unit(
     *,
     is_job: bool,
 ) -> Unit:
-    """A replica without a health check is healthy while it runs: its node says so."""
+    """Convert a replica row; without a health check, running counts as healthy."""
     is_up = row.revision == version and row.state in WELL and row.healthy
-    is_tried = row.revision == row.wanted == version and row.node != ""
+    is_current = row.revision == row.wanted == version and row.node != ""
     failure = None if row.healthy else failing.get((row.slot, row.node))
-    is_worn = row.restarts >= RESTARTS_MAX and not row.healthy
-    # Of a job, the failure with its last lines follows the state in a moment.
+    is_crash_looping = row.restarts >= RESTARTS_MAX and not row.healthy
+    # For a job, the failure report with its log lines follows the state shortly.
     is_refused = row.state == "failed" and not is_job
     reason = (failure.reason if failure else "") or row.reason
     return Unit(
@@ -77,7 +80,7 @@ def _unit(
         state=row.state,
         healthy=is_up,
         proved=is_up,
-        bad=is_tried and (is_refused or is_worn or failure is not None),
+        bad=is_current and (is_refused or is_crash_looping or failure is not None),
         reason=units.restarted(reason, row.restarts) if not is_up else "",
         log=failure.log if failure else None,
     )

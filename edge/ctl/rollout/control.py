@@ -1,13 +1,14 @@
-"""What an operator can say to a rollout under way, and what comes of it.
+"""Validates and describes rollout commands: pause, resume, promote and abort.
 
-A word is signed only where it would change something: `refusal` says why it would not,
-and what to do instead. The hub's stage is for asking and telling; what a word is about
-(``target``) is the newest version this machine judged itself.
+A command is signed only if it would change something; otherwise `rejection_reason`
+explains why not and what to do. The hub's rollout state is used only for prompts and
+messages. The command's ``target`` is the newest revision that this machine verified.
 
-A resume goes on without what failed. Where too few are left to prove the version, no
-device of the next wave could be shown that it works: then the resume opens that wave,
-as a promote does (`is_unproved`). Who paused before it failed is asked for the promote:
-that resume may have been meant, or scheduled, before anybody looked.
+A resume continues without the failed devices. If too few remain to produce health
+proofs, the next wave could never start, so the resume also opens that wave, like a
+promote (`lacks_health_proofs`). If an operator paused before the failure, an explicit
+promote is required, because that resume may have been planned or scheduled before
+anyone saw the failure.
 """
 
 from collections.abc import Mapping
@@ -26,17 +27,17 @@ Action = Literal["pause", "resume", "promote", "abort"]
 ENDED: Mapping[str, str] = MappingProxyType(
     {
         "done": "its rollout is done",
-        "failed": "its rollout failed and was taken back",
+        "failed": "its rollout failed and was rolled back",
         "aborted": "its rollout was aborted",
-        "going-back": "it goes back already",
+        "going-back": "it is already rolling back",
     }
 )
 INSTEAD: Mapping[str, str] = MappingProxyType(
     {
-        "done": "`edgectl rollout undo {name}` takes it back",
-        "failed": "`edgectl deploy` a mended version",
-        "aborted": "`edgectl deploy` a mended version",
-        "going-back": "`edgectl rollout watch {name}` shows it",
+        "done": "`edgectl rollout undo {name}` rolls it back",
+        "failed": "`edgectl deploy` a fixed revision",
+        "aborted": "`edgectl deploy` a fixed revision",
+        "going-back": "`edgectl rollout watch {name}` shows its progress",
     }
 )
 
@@ -49,26 +50,26 @@ def refusal(
     is_kept: bool = False,
     is_unproved: bool = False,
 ) -> str:
-    """Return why the word would change nothing, a sentence; "" if it would.
+    """Return why the command would have no effect, or "" if it would have one.
 
-    ``newest`` is the version that operators signed last; ``is_kept`` says whether the
-    set before it is (`is_kept`), ``is_unproved`` what the function of that name does.
+    ``newest`` is the latest signed revision. ``is_kept`` is the result of
+    `keeps_old_replicas`, and ``is_unproved`` that of `lacks_health_proofs`.
     """
     problem, advice = _problem(stage, action, newest)
     if not problem and action == "resume" and is_unproved and is_paused_by_hand(stage):
-        problem, advice = _unseen(stage)
+        problem, advice = _failed_while_paused(stage)
     is_switch_back = action == "abort" and stage.phase == "done" and is_kept
     if not problem or (is_switch_back and stage.version == newest):
         return ""
-    subject = f"cannot {action} {stage.name} {newest}"
+    subject = f"cannot {action} revision {newest} of {stage.name}"
     return f"{subject}: {problem}; {advice.format(name=stage.name)}"
 
 
 def is_kept(stage: Stage, newest: Deployment, now: float) -> bool:
-    """Return whether a promoted version still has the old set beside it.
+    """Return whether a promoted blue-green revision still has its old replicas.
 
-    By the hub's word on when it was promoted: where that is wrong, an abort starts the
-    old set anew.
+    This relies on the promotion time from the hub. If that is wrong, an abort restarts
+    the old replicas.
     """
     limits = newest.rollout
     if limits is None or stage.phase != "done":
@@ -78,9 +79,9 @@ def is_kept(stage: Stage, newest: Deployment, now: float) -> bool:
 
 
 def is_unproved(stage: Stage, newest: Deployment) -> bool:
-    """Return whether too few are left to prove a paused version for its next wave.
+    """Return whether too few devices remain to approve a paused rollout's next wave.
 
-    Who is offline is counted on only while nothing has failed.
+    Offline devices count only while nothing has failed.
     """
     is_last = stage.wave >= stage.waves
     if newest.rollout is None or stage.phase != "paused" or is_last:
@@ -88,159 +89,159 @@ def is_unproved(stage: Stage, newest: Deployment) -> bool:
     failed = {each.node for each in failures(stage)}
     if not failed and is_paused_by_hand(stage):
         return False
-    able = (e.node for e in stage.units if e.proved or e.online or not failed)
-    left = [Seen(node=node, proved=True) for node in sorted({*able} - failed)]
-    return not evidence.is_enough(newest.name, newest.rollout, stage.wave, left)
+    usable = (e.node for e in stage.units if e.proved or e.online or not failed)
+    remaining = [Seen(node=node, proved=True) for node in sorted({*usable} - failed)]
+    return not evidence.is_enough(newest.name, newest.rollout, stage.wave, remaining)
 
 
 def intent(stage: Stage, action: Action, *, is_unproved: bool = False) -> str:
-    """Return what the word will do, as a sentence for the question before it."""
-    what = f"{stage.name} {stage.version}"
+    """Describe what the command will do, for the confirmation prompt."""
+    what = f"{stage.name}: revision {stage.version}"
     match action:
         case "pause":
-            return f"{what} changes on no further device until it is resumed"
+            return f"{what} will reach no more devices until it is resumed"
         case "resume":
-            bare = f"{_next(stage)} without proof: {_unable(stage)}"
+            forced = f"{_next(stage)} without health proofs: {_why_no_proofs(stage)}"
             same = f"with wave {stage.wave} of {stage.waves}"
-            return f"{what} goes on {bare if is_unproved else same}"
+            return f"{what} will continue {forced if is_unproved else same}"
         case "promote" if stage.stranded:
-            return f"{what} reaches {stranded(stage)} without proof"
+            return f"{what} will reach {stranded(stage)} without health proofs"
         case "promote" if stage.phase == "promotable":
-            gone = f"version {stage.fallback} is kept for a while, and leaves"
-            return f"{what} is switched to: {gone}"
+            old = f"revision {stage.fallback} is kept for a while, then removed"
+            return f"{what} will go live; {old}"
         case "promote":
-            return f"{what} goes on {_next(stage)} without waiting for proof"
+            return f"{what} will continue {_next(stage)} without health proofs"
         case "abort":
-            back = f"go back to version {stage.fallback}"
-            return f"{what} is given up: {_having(stage)} {back}"
+            back = f"will roll back to revision {stage.fallback}"
+            return f"{what} will be aborted: {_format_updated(stage)} {back}"
 
 
 def outcome(stage: Stage, action: Action, *, is_unproved: bool = False) -> str:
-    """Return what was done, once the hub took the word."""
-    what = f"{stage.name} {stage.version}"
+    """Describe the effect of the command, once the hub has accepted it."""
+    what = f"{stage.name}: revision {stage.version}"
     match action:
         case "pause":
-            return f"{what} is paused; `edgectl rollout resume {stage.name}` goes on"
+            return f"{what} paused; continue with `edgectl rollout resume {stage.name}`"
         case "resume" if is_unproved:
-            return f"{what} goes on {_next(stage)}"
+            return f"{what} continues {_next(stage)}"
         case "resume":
-            return f"{what} goes on"
+            return f"{what} resumed"
         case "promote" if stage.stranded:
-            return f"{what} goes to {stranded(stage)}"
+            return f"{what} released to {stranded(stage)}"
         case "promote":
-            return f"{what} goes on {_next(stage)}"
+            return f"{what} continues {_next(stage)}"
         case "abort":
-            watch = f"`edgectl rollout watch {stage.name}` shows it"
-            return f"{what} goes back to version {stage.fallback}; {watch}"
+            watch = f"follow it with `edgectl rollout watch {stage.name}`"
+            return f"{what} rolls back to revision {stage.fallback}; {watch}"
 
 
 def wave(
     stage: Stage, action: Action, before: Control | None, *, is_unproved: bool = False
 ) -> int:
-    """Return the wave up to which a word opens all, counted from 0.
+    """Return the last wave, counted from 0, that the command opens without proofs.
 
-    A promote opens the next one, for who is stranded only those that are open; so does
-    a resume that stands for the proof. All others, by which devices forget the promote,
-    carry on what was said ``before``.
+    A promote opens the next wave, or only the already open ones if devices are
+    stranded. A resume without enough proofs does the same. Other commands repeat the
+    value of ``before``, because each command replaces the previous one on the devices.
     """
-    is_about = before is not None and before.target == stage.version
-    carried = before.wave if before is not None and is_about else 0
+    is_for_revision = before is not None and before.target == stage.version
+    carried = before.wave if before is not None and is_for_revision else 0
     if action == "resume" and is_unproved:
-        return max(carried, _following(stage) - 1)
+        return max(carried, _next_wave(stage) - 1)
     if action != "promote":
         return carried
-    is_held = bool(stage.stranded and stage.wave)
-    return max(carried, (stage.wave if is_held else _following(stage)) - 1)
+    stays_in_wave = bool(stage.stranded and stage.wave)
+    return max(carried, (stage.wave if stays_in_wave else _next_wave(stage)) - 1)
 
 
 def stranded(stage: Stage) -> str:
-    """Return whom no evidence is left for, a few by name."""
+    """List a few of the devices for which no health proofs are available."""
     return few(stage.stranded)
 
 
 def _is_rescue(stage: Stage, action: Action) -> bool:
-    """Return whether the word brings along whom no evidence is left for."""
+    """Return whether the command unblocks devices that lack health proofs."""
     is_back = stage.phase in {"going-back", "failed"}
     return bool(stage.stranded) and action == ("abort" if is_back else "promote")
 
 
 def _problem(stage: Stage, action: Action, newest: int) -> tuple[str, str]:
-    """Return what stands in the way and what to do about it."""
+    """Return what prevents the command and what to do about it, or empty strings."""
     if stage.version < newest:
-        return "the hub has not begun with it yet", "try again in a moment"
+        return "the hub has not started it yet", "try again in a moment"
     if stage.version > newest:
-        problem = f"the hub speaks of a version {stage.version} it does not show"
+        problem = f"the hub reports revision {stage.version} but does not serve it"
         return problem, "run `edgectl doctor`"
     if stage.phase == "idle":
-        advice = "only a deployment with [rollout] and a version before it has one"
-        return "no rollout is under way", advice
+        advice = "that needs a [rollout] table and an earlier revision"
+        return "no rollout is in progress", advice
     if not stage.fallback:
-        problem = "there is no version to go back to, so it is everywhere at once"
-        return problem, "`edgectl deploy` another one"
+        problem = "it has no rollback target, so it was deployed everywhere at once"
+        return problem, "`edgectl deploy` another revision"
     if stage.phase in ENDED and not _is_rescue(stage, action):
         return ENDED[stage.phase], INSTEAD[stage.phase]
-    return _untimely(stage, action)
+    return _wrong_phase(stage, action)
 
 
-def _untimely(stage: Stage, action: Action) -> tuple[str, str]:
-    """Return why a word comes at the wrong moment of a rollout under way."""
-    watch = "`edgectl rollout watch {name}` shows it"
+def _wrong_phase(stage: Stage, action: Action) -> tuple[str, str]:
+    """Return why the command does not fit the phase of a running rollout."""
+    watch = "`edgectl rollout watch {name}` shows its progress"
     if _is_rescue(stage, action):
         return "", ""
     if action in {"resume", "promote"} and is_hopeless(stage):
-        advice = "`edgectl rollout abort {name}`, or `edgectl deploy` a mended version"
+        advice = "`edgectl rollout abort {name}`, or `edgectl deploy` a fixed revision"
         return "it failed everywhere", advice
     if action == "pause" and stage.phase == "paused":
-        return "it is paused", "`edgectl rollout resume {name}` goes on"
+        return "it is paused", "`edgectl rollout resume {name}` continues it"
     if action == "resume" and stage.phase != "paused":
         return "it is not paused", watch
     if action == "promote" and stage.phase != "promotable":
-        return _early(stage, watch)
+        return _too_early_to_promote(stage, watch)
     return "", ""
 
 
-def _early(stage: Stage, watch: str) -> tuple[str, str]:
-    """Return why a promote would open nothing, and switch to nothing."""
+def _too_early_to_promote(stage: Stage, watch: str) -> tuple[str, str]:
+    """Return why a promote would neither open a wave nor switch revisions."""
     if stage.phase == "waiting":
-        return "its window is closed", "devices begin when it opens; " + watch
+        return "its window is closed", "devices start when it opens; " + watch
     if strategies.of(stage.strategy).has_two_sets:
         if stage.phase == "paused":
-            return "it is paused", "`edgectl rollout resume {name}` goes on"
-        return "the new set is not up yet", watch
+            return "it is paused", "`edgectl rollout resume {name}` continues it"
+        return "the new replicas are not healthy yet", watch
     return ("its last wave is open", watch) if stage.wave >= stage.waves else ("", "")
 
 
-def _unseen(stage: Stage) -> tuple[str, str]:
-    """Return why a pause is not simply over: it failed meanwhile, and who looked?"""
-    problem = f"{_unable(stage)} while it was paused, and too few are left to prove it"
+def _failed_while_paused(stage: Stage) -> tuple[str, str]:
+    """Return the error for resuming a rollout that failed while it was paused."""
+    problem = f"{_why_no_proofs(stage)} while paused, and too few can verify it"
     advice = (
-        "`edgectl rollout promote {name}` goes on all the same, "
-        "`edgectl rollout abort {name}` takes it back"
+        "`edgectl rollout promote {name}` continues anyway, "
+        "`edgectl rollout abort {name}` rolls it back"
     )
     return problem, advice
 
 
-def _unable(stage: Stage) -> str:
-    """Return why nobody proves a version any more, the end of a sentence."""
+def _why_no_proofs(stage: Stage) -> str:
+    """Return why no device can produce a health proof for the revision."""
     nodes = sorted({each.node for each in failures(stage)})
     if not nodes:
-        return f"no device of wave {stage.wave} can prove it"
+        return f"no device of wave {stage.wave} can verify it"
     return f"it failed on {few(nodes)}"
 
 
-def _following(stage: Stage) -> int:
-    """Return the next wave, counted from 1: one that holds nobody is passed over."""
+def _next_wave(stage: Stage) -> int:
+    """Return the next wave that has devices, counted from 1."""
     ahead = (each.wave for each in stage.units if each.wave > stage.wave)
     return min(ahead, default=stage.wave + 1)
 
 
 def _next(stage: Stage) -> str:
     if stage.phase == "promotable":
-        return "to the switch"
-    return f"to wave {_following(stage)} of {stage.waves}"
+        return "to the switchover"
+    return f"to wave {_next_wave(stage)} of {stage.waves}"
 
 
-def _having(stage: Stage) -> str:
-    """Return who has the new version, or is about to."""
+def _format_updated(stage: Stage) -> str:
+    """Describe how many replicas run the new revision or are about to."""
     count = sum(stage.version in {unit.version, unit.wanted} for unit in stage.units)
     return f"{count} of {len(stage.units)} replicas have it and"

@@ -1,7 +1,7 @@
-"""How work leaves devices that are drained, or ends: what to expect, and what is left.
+"""Describes what a drain or deletion will do to replicas, and which ones remain.
 
-The hub and the devices do it (`hub.placement.moves`, `node.failover.decide`); this
-only tells of it.
+The hub and the devices do the work (`hub.placement.moves`, `node.failover.decide`);
+this module only reports on it.
 """
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
@@ -18,12 +18,12 @@ from edge.names import Slot, deployment_of
 from edge.placement import Held, NodeView, sizes, slot_kinds, together, volumes
 
 WAYS: Mapping[Failover, str] = {
-    "available": "stays until a copy elsewhere is healthy",
+    "available": "stays until its replacement is healthy",
     "strict": "stops here before it starts elsewhere",
-    "none": "ends here and starts where the hub finds a place",
+    "none": "stops here and is rescheduled by the hub",
 }
 NO_DATA: Mapping[str, Sequence[str]] = MappingProxyType({})
-EVERYWHERE = "ends here: there is one on each device that is not drained"
+EVERYWHERE = "stops here: it runs on every device that is not drained"
 
 
 def expectations(
@@ -33,11 +33,11 @@ def expectations(
     data: Mapping[str, Sequence[str]] = NO_DATA,
     staying: Collection[str] = (),
 ) -> tuple[str, ...]:
-    """Return a sentence for each replica on the devices that are drained.
+    """Describe what happens to each replica on the drained devices.
 
-    ``data`` is from `data_of`, ``staying`` from `staying`.
+    ``data`` is from `volumes_by_slot`, and ``staying`` from `slots_staying`.
     """
-    sentences = []
+    notes = []
     for row in rows:
         if row.node not in names or not row.wanted:
             continue
@@ -45,14 +45,16 @@ def expectations(
         stored = few(data.get(row.slot, ()))
         if row.slot in staying:
             why = (
-                f"its data is in {stored}" if stored else "it runs beside one with data"
+                f"its data is in {stored}"
+                if stored
+                else "a co-located replica has data"
             )
-            sentences.append(f"{subject} stays there: {why}")
+            notes.append(f"{subject} stays there: {why}")
             continue
-        sentences.append(f"{subject} {_way(row, deployments)}")
+        notes.append(f"{subject} {_drain_behaviour(row, deployments)}")
         if stored:
-            sentences.append(f"warning: {subject} leaves its data in {stored} behind")
-    return tuple(sentences)
+            notes.append(f"warning: {subject} leaves its data in {stored} behind")
+    return tuple(notes)
 
 
 def as_drained(
@@ -87,13 +89,14 @@ def staying(
     names: frozenset[str],
 ) -> tuple[Slot, ...]:
     """Return the replicas that the hub leaves on drained devices, with their data."""
-    here = {slot: held for slot, held in current.items() if held.node in names}
+    on_drained = {slot: held for slot, held in current.items() if held.node in names}
     counts = sizes.of(current)
-    asked = [
-        sizes.fixed(deployments[name], counts) for name in set(map(deployment_of, here))
+    sized = [
+        sizes.fixed(deployments[name], counts)
+        for name in set(map(deployment_of, on_drained))
     ]
-    places = placement.assign(asked, nodes, current).places
-    return tuple(slot for slot in sorted(here) if places.get(slot) in names)
+    places = placement.assign(sized, nodes, current).places
+    return tuple(slot for slot in sorted(on_drained) if places.get(slot) in names)
 
 
 def evicted(
@@ -101,7 +104,7 @@ def evicted(
     current: Mapping[Slot, Held],
     deployments: Mapping[str, Deployment],
 ) -> tuple[str, ...]:
-    """Return the replicas with data that relabelled ``nodes`` may no longer run."""
+    """Warn of replicas with data that the relabelled ``nodes`` may no longer run."""
     by_name = {node.name: node for node in nodes}
     warnings = []
     for slot, held in sorted(current.items()):
@@ -121,7 +124,10 @@ def evicted(
 
 
 def left(rows: Iterable[ReplicaRow], names: frozenset[str]) -> tuple[ReplicaRow, ...]:
-    """Return what still is, or may be, on the devices; what is offline hears later."""
+    """Return the replicas that are, or may still be, on the named devices.
+
+    An offline device learns of the drain when it reconnects.
+    """
     return tuple(
         row
         for row in rows
@@ -130,42 +136,44 @@ def left(rows: Iterable[ReplicaRow], names: frozenset[str]) -> tuple[ReplicaRow,
 
 
 def about(rows: Iterable[ReplicaRow], slots: Iterable[str]) -> tuple[ReplicaRow, ...]:
-    """Return the rows of these slots, wherever they are: the copies to come as well."""
+    """Return the rows of these slots on any device, including their replacements."""
     wanted = set(slots)
     return tuple(row for row in rows if row.slot in wanted)
 
 
 def ending(deployment: Deployment, rows: Iterable[ReplicaRow]) -> tuple[str, ...]:
-    """Return what it means that a deployment ends, a sentence each."""
-    name, found = deployment.name, [row for row in rows if row.node]
-    places = few(sorted({row.node for row in found}))
-    runs = f"{counted(len(found), 'replica')} on {places}" if found else "nothing runs"
-    secrets = sorted({each for one in deployment.workloads for each in one.secrets})
+    """Describe the effects of deleting a deployment, one line each."""
+    name, placed = deployment.name, [row for row in rows if row.node]
+    places = few(sorted({row.node for row in placed}))
+    runs = f"{counted(len(placed), 'replica')} on {places}" if placed else "no replicas"
+    secrets = sorted(
+        {each for workload in deployment.workloads for each in workload.secrets}
+    )
     volumes = sorted(
         {
             volume.source
-            for one in deployment.workloads
-            for volume in one.volumes
+            for workload in deployment.workloads
+            for volume in workload.volumes
             if not volume.source.startswith("/")
         }
     )
     return (
-        f"{name} {deployment.version} ends: {runs}",
-        *([f"its secrets leave the devices: {few(secrets)}"] if secrets else ()),
+        f"deleting {name} (revision {deployment.version}) stops {runs}",
+        *([f"its secrets are removed from devices: {few(secrets)}"] if secrets else ()),
         *([f"its volumes stay on the devices: {few(volumes)}"] if volumes else ()),
     )
 
 
 def is_gone(rows: Iterable[ReplicaRow]) -> bool:
-    """Return whether nothing of a deleted deployment is left on any live device.
+    """Return whether no online device has a replica of the deleted deployment.
 
-    What an offline device still runs ends when it hears of it.
+    An offline device stops its replicas when it reconnects.
     """
     return all(row.state == "unknown" for row in rows)
 
 
 def lines(rows: Iterable[ReplicaRow]) -> tuple[str, ...]:
-    """Return one line for each replica: where it is and what it does."""
+    """Return one line for each replica, with its device and state."""
     return tuple(_line(row) for row in rows)
 
 
@@ -178,11 +186,11 @@ def _line(row: ReplicaRow) -> str:
     return f"{row.replica}{place}: {state}{revision}{reason}"
 
 
-def _way(row: ReplicaRow, deployments: Mapping[str, Deployment]) -> str:
+def _drain_behaviour(row: ReplicaRow, deployments: Mapping[str, Deployment]) -> str:
     if "@" in row.slot:
         return EVERYWHERE
     deployment = deployments.get(row.deployment)
     for workload in deployment.workloads if deployment else ():
         if workload.name == row.workload:
             return WAYS[workload.failover]
-    return "ends here: its deployment is gone"
+    return "stops here: its deployment was deleted"

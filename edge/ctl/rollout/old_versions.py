@@ -1,11 +1,9 @@
-"""Old versions of a deployment, from the hub, believed by `lineage`.
+"""Fetches old revisions of a deployment from the hub, and verifies them.
 
-Whether an old version of a deployment is what it is shown as.
-
-A hub keeps old versions, and is believed nothing of them. Each version names its parent
-by digest, so the newest one, which was judged when it came, vouches for the whole line
-before it, whatever became of the keys that signed it. A version the line does not lead
-to (the hub lost one in between) counts only if its signers may sign today.
+The hub is not trusted. Each revision names its parent by digest, so the newest one,
+which was verified on arrival, authenticates the whole chain, even if the old signing
+keys were since removed. A revision outside the chain (the hub lost one in between) is
+accepted only if its signers are still operators.
 """
 
 from collections.abc import Iterable
@@ -27,29 +25,29 @@ Version = Deployment | Tombstone
 def version(
     opened: Fleet, newest: Deployment, number: int, rows: Iterable[Revision]
 ) -> Deployment:
-    """Return an old version; raise `TrustError` unless the newest one leads to it.
+    """Fetch an old revision; raise `TrustError` if it cannot be verified.
 
-    ``rows`` is the hub's list of what it keeps.
+    ``rows`` is the hub's list of stored revisions.
     """
     between = sorted(row.version for row in rows if number <= row.version)
-    shown = (
+    documents = (
         opened.hub.revision(newest.name, each)
         for each in reversed(between)
         if each < newest.version
     )
-    found = find(newest, shown, opened.ledger, opened.now())
-    if not isinstance(found, Deployment) or found.version != number:
-        problem = f"cannot trust version {number} of {newest.name}"
-        raise TrustError("wrong-version", f"{problem}: the hub shows another one")
-    return found
+    revision = find(newest, documents, opened.ledger, opened.now())
+    if not isinstance(revision, Deployment) or revision.version != number:
+        problem = f"cannot trust revision {number} of {newest.name}"
+        raise TrustError("wrong-version", f"{problem}: the hub returned another one")
+    return revision
 
 
 def running(
     opened: Fleet, newest: Deployment | None, rows: Iterable[ReplicaRow]
 ) -> tuple[Deployment, ...]:
-    """Return the version to go back to where some run it: a rollout did not get there.
+    """Return the rollback target if some replicas still run it.
 
-    Nothing where the hub has it no more: a plan goes on without.
+    The result is empty if the hub no longer has that revision; a plan works without it.
     """
     if newest is None or not newest.fallback:
         return ()
@@ -57,16 +55,16 @@ def running(
     if all(row.deployment != newest.name or row.revision != old for row in rows):
         return ()
     try:
-        kept = opened.hub.revisions(newest.name)
-        return (version(opened, newest, old, kept),)
+        revisions = opened.hub.revisions(newest.name)
+        return (version(opened, newest, old, revisions),)
     except (RequestError, TrustError):
         return ()
 
 
 def was_taken_back(opened: Fleet, newest: Deployment) -> bool:
-    """Return whether a version got nowhere, so that its content is news once more.
+    """Return whether the revision was rolled back, so redeploying needs a new number.
 
-    Devices never try a version again that was bad there: only a later one.
+    Devices never retry a revision that failed on them.
     """
     if not newest.fallback:
         return False
@@ -79,53 +77,56 @@ def was_taken_back(opened: Fleet, newest: Deployment) -> bool:
 def ancestor(
     data: bytes, child: Version, ledger: Ledger, now: float | None = None
 ) -> Version:
-    """Return the version before ``child``; raise `TrustError` when it is not that.
+    """Verify that ``data`` is the parent of ``child``; raise `TrustError` if not.
 
-    With ``now`` (epoch seconds) it need not be the parent: then its signers must be
-    operators today.
+    With ``now`` (epoch seconds), any earlier revision is accepted if its signers are
+    still operators.
     """
-    verdict = trust.judge(data, _before(ledger, child), now, is_held=True)
+    verdict = trust.judge(data, _reset_history(ledger, child), now, is_held=True)
     if isinstance(verdict, Refused):
-        problem = f"cannot trust an old version of {child.name}: {verdict.problem}"
+        problem = f"cannot trust an old revision of {child.name}: {verdict.problem}"
         raise TrustError(verdict.reason, problem)
-    found = verdict.document
-    is_of_line = isinstance(found, Version) and found.stream == child.stream
-    if not isinstance(found, Version) or not is_of_line:
-        raise _another(child, "the hub shows something else in its place")
-    if found.version >= child.version:
-        raise _another(child, f"the hub shows version {found.version} in its place")
+    document = verdict.document
+    is_same_stream = isinstance(document, Version) and document.stream == child.stream
+    if not isinstance(document, Version) or not is_same_stream:
+        raise _chain_error(child, "the hub returned another document")
+    if document.version >= child.version:
+        raise _chain_error(
+            child, f"the hub returned revision {document.version} instead"
+        )
     if now is None and verdict.digest != child.parent:
-        raise _another(child, "what the hub shows is not its parent")
-    return found
+        raise _chain_error(child, "the hub's document is not its parent")
+    return document
 
 
 def find(
-    newest: Deployment, shown: Iterable[bytes], ledger: Ledger, now: float
+    newest: Deployment, documents: Iterable[bytes], ledger: Ledger, now: float
 ) -> Version:
-    """Return the last of ``shown``: versions before ``newest``, newest first.
+    """Verify and return the last of ``documents``: older revisions, newest first.
 
-    Raises `TrustError` when neither the line nor signers of today vouch for it.
+    Raises `TrustError` if neither the parent chain nor a current operator's signature
+    authenticates it.
     """
-    found: Version = newest
-    last, is_line = b"", True
-    for last in shown:
+    revision: Version = newest
+    last, is_chained = b"", True
+    for last in documents:
         try:
-            found = ancestor(last, found, ledger) if is_line else found
+            revision = ancestor(last, revision, ledger) if is_chained else revision
         except TrustError:
-            is_line = False
-    return found if is_line else ancestor(last, newest, ledger, now)
+            is_chained = False
+    return revision if is_chained else ancestor(last, newest, ledger, now)
 
 
-def _before(ledger: Ledger, child: Version) -> Ledger:
-    """Return what was believed before any version: nothing of the stream but its owner.
+def _reset_history(ledger: Ledger, child: Version) -> Ledger:
+    """Return the trust ledger with this deployment's history reset, but its owner kept.
 
-    Otherwise every old version would be refused as rolled back.
+    Otherwise every old revision would be rejected as a replay.
     """
     head = ledger.head(child.stream)
     owned = Head(counter=(0,), digest=NOTHING, scope=head.scope if head else "")
     return replace(ledger, heads={**ledger.heads, child.stream: owned})
 
 
-def _another(child: Version, why: str) -> TrustError:
-    problem = f"cannot trust what came before {child.name} {child.version}: {why}"
+def _chain_error(child: Version, why: str) -> TrustError:
+    problem = f"cannot trust the parent of {child.name} revision {child.version}: {why}"
     return TrustError("not-of-this-line", problem)

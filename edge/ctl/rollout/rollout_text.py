@@ -1,14 +1,8 @@
-"""A rollout as people read it: a line for the whole, one for each wave, then devices.
+"""Formats rollout progress: a summary line, one line per wave, then the replicas.
 
-What changes all the time (`clock`) is in the picture alone, so that a log that prints
-what is new stays short. Devices are listed while there is something to say of
-them: what is proved, and what waits for its wave, is a number of its wave's line.
-A version without a strategy goes everywhere at once and proves nothing: all are listed.
-
-Says what helps against the habits of usual images, by the last lines they wrote.
-
-Most images were made for containers that start as root with fourteen capabilities.
-Here they start with none, and what they complain of then is always the same.
+Countdowns appear only in the live view, so that the log output stays short. Replicas
+that are verified or still waiting for their wave are only counted in the wave's line. A
+deploy without a strategy has no bake time, and lists all replicas.
 """
 
 import re
@@ -25,22 +19,22 @@ from edge.ctl.rollout.outcome import failures, is_paused_by_hand
 from edge.names import Slot, replica_of
 from edge.rollout import strategies
 
-LOGS_MAX = 3  # devices whose log is shown; the others are named
-LINES_MAX = 20  # of one log
+LOGS_MAX = 3  # other failed devices are only named
+LINES_MAX = 20
 PHASES: Mapping[str, str] = MappingProxyType(
     {
-        "idle": "no rollout under way",
+        "idle": "has no rollout in progress",
         "waiting": "waiting for its window",
         "rolling": "rolling out",
         "promotable": "ready for `edgectl rollout promote`",
-        "going-back": "going back",
-        "failed": "failed, taken back",
-        "aborted": "aborted, taken back",
+        "going-back": "rolling back",
+        "failed": "failed, rolled back",
+        "aborted": "aborted, rolled back",
     }
 )
 BACK = frozenset({"going-back", "failed", "aborted"})
 PAGE = "docs/images.md"
-"""Has tried lines for the images that most people run."""
+"""The manual page with tested settings for popular images."""
 
 _REFUSED = r"(?:operation not permitted|permission denied)"
 _BECOMES_A_USER = (
@@ -50,35 +44,35 @@ _BECOMES_A_USER = (
 HABITS = (
     (
         re.compile(rf"(?:{_BECOMES_A_USER}).*{_REFUSED}", re.IGNORECASE),
-        "its start script wants to become a user: name that one in `user`",
+        "its entrypoint tries to switch user: set that user in `user`",
     ),
     (
         re.compile(rf"(?:mkdir|touch|creat).*{_REFUSED}", re.IGNORECASE),
-        "its user may not write there: name that folder in `tmpfs` or `volumes`",
+        "its user cannot write there: add that folder to `tmpfs` or `volumes`",
     ),
     (
         re.compile(rf"/dev/(?!shm|std|fd|pts|null).*{_REFUSED}", re.IGNORECASE),
-        "it became a user that may not open the device: name that one in `user`",
+        "it switched to a user that cannot open the device: set that user in `user`",
     ),
     (
         re.compile(
             r"\b(?:only|must) (?:be )?run as (?:pid|process) 1\b", re.IGNORECASE
         ),
-        "it brings an init of its own: write `init = false`",
+        "the image has its own init: write `init = false`",
     ),
     (
         re.compile(r"shared memory|/dev/shm", re.IGNORECASE),
-        "its processes share more memory than they have: raise `shm_size`",
+        "it ran out of shared memory: raise `shm_size`",
     ),
     (
         re.compile(r"read-only file ?system", re.IGNORECASE),
-        "it writes where it must not: name those folders in `tmpfs` or `volumes`",
+        "it writes to a read-only path: add that folder to `tmpfs` or `volumes`",
     ),
 )
 
 
 class Tally(msgspec.Struct, frozen=True, kw_only=True):
-    """The devices of one wave, counted; each counts once."""
+    """The number of replicas of one wave in each state; each is counted once."""
 
     total: int
     proved: int
@@ -88,65 +82,69 @@ class Tally(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def tally(stage: Stage, wave: int) -> Tally:
-    """Return how far a wave is, counted from 1."""
-    found = [_standing(stage, each) for each in stage.units if each.wave == wave]
+    """Count the replicas of a wave by state; waves are numbered from 1."""
+    states = [_replica_state(stage, each) for each in stage.units if each.wave == wave]
     return Tally(
-        total=len(found),
-        proved=found.count("proved"),
-        changing=found.count("changing"),
-        failed=found.count("failed"),
-        offline=found.count("offline"),
+        total=len(states),
+        proved=states.count("proved"),
+        changing=states.count("changing"),
+        failed=states.count("failed"),
+        offline=states.count("offline"),
     )
 
 
 def title(stage: Stage) -> str:
-    """Return the whole in a line, as short as it may be."""
-    over = f", over {stage.fallback}" if stage.fallback else ""
+    """Return a one-line summary of the rollout."""
+    over = f", replacing {stage.fallback}" if stage.fallback else ""
     kind = f" ({stage.strategy}{over})" if stage.strategy else ""
-    line = f"{stage.name} {stage.version}{kind}: {_phase(stage)}"
+    line = f"{stage.name}: revision {stage.version}{kind} {_phase(stage)}"
     if stage.phase not in {"rolling", "paused"} or not stage.strategy:
         return line
     return f"{line}, wave {stage.wave} of {stage.waves}"
 
 
 def reason(stage: Stage) -> str:
-    """Return why it stands so, "" where there is nothing to say."""
+    """Return the hub's reason for the current phase, or ""."""
     return "" if is_paused_by_hand(stage) else stage.reason
 
 
 def clock(stage: Stage, now: float) -> str:
-    """Return what the limit leaves and what the time is for, "" when it is over."""
+    """Return the disruption budget in use and the time left; "" once finished."""
     left = (stage.deadline or 0.0) - now
     if stage.phase == "waiting":
         return f"it opens in {units.span(left)}" if left > 0 else ""
     if stage.phase not in {"rolling", "paused", "going-back"}:
         return ""
-    said = [f"{stage.unavailable} away of {stage.allowed} allowed"]
+    parts = [f"{stage.unavailable} unavailable, {stage.allowed} allowed"]
     if not stage.strategy or strategies.of(stage.strategy).has_two_sets:
-        said = []  # nobody takes turns, or the old set serves meanwhile
+        parts = []  # there is no disruption budget, or the old replicas still serve
     if stage.phase == "rolling" and left > 0:
-        said.append(f"{units.span(left)} left to prove itself")
-    return ", ".join(said)
+        parts.append(f"{units.span(left)} left to become healthy")
+    return ", ".join(parts)
 
 
 def stranded(stage: Stage) -> tuple[str, ...]:
-    """Return what helps devices that no evidence is left for, a line if any."""
+    """Return a hint line if some devices are blocked for lack of health proofs."""
     if not stage.stranded:
         return ()
-    word = "abort" if stage.phase in BACK else "promote"
-    who = control.stranded(stage)
-    return (f"no evidence is left for {who}: `edgectl rollout {word} {stage.name}`",)
+    action = "abort" if stage.phase in BACK else "promote"
+    names = control.stranded(stage)
+    return (
+        f"no health proofs remain for {names}: `edgectl rollout {action} {stage.name}`",
+    )
 
 
 def absent(stage: Stage) -> tuple[str, ...]:
-    """Return what helps where all who could prove it are offline, a line if any."""
+    """Return a hint line if all devices that could verify the revision are offline."""
     if stage.phase != "rolling" or stage.wave >= stage.waves or stage.stranded:
         return ()
-    asked = [e for e in stage.units if e.wave <= stage.wave and not (e.proved or e.bad)]
-    if not asked or any(each.online for each in asked):
+    pending = [
+        e for e in stage.units if e.wave <= stage.wave and not (e.proved or e.bad)
+    ]
+    if not pending or any(each.online for each in pending):
         return ()
-    step = f"`edgectl rollout promote {stage.name}` goes on without"
-    return (f"nobody who could prove it is online: {step}",)
+    step = f"`edgectl rollout promote {stage.name}` continues without them"
+    return (f"all devices that could verify it are offline: {step}",)
 
 
 def waves(stage: Stage) -> tuple[str, ...]:
@@ -158,48 +156,51 @@ def waves(stage: Stage) -> tuple[str, ...]:
 
 
 def devices(stage: Stage) -> tuple[str, ...]:
-    """Return a line for each replica there is something to say of, failures first."""
+    """Return a line for each replica that needs mentioning, failures first."""
     ranks = {"failed": 0, "changing": 1, "back": 2, "offline": 3}
     if not stage.strategy:
         ranks["proved"] = 4
-    found = [(ranks.get(_standing(stage, each), 9), each) for each in stage.units]
+    ranked = [(ranks.get(_replica_state(stage, each), 9), each) for each in stage.units]
     shown = sorted(
-        ((rank, each.wave, each.slot, _unit(stage, each)) for rank, each in found)
+        (
+            (rank, each.wave, each.slot, _format_replica(stage, each))
+            for rank, each in ranked
+        )
     )
     return tuple(line for rank, _, _, line in shown if rank in ranks.values())
 
 
 def news(stage: Stage) -> tuple[str, ...]:
-    """Return the lines of a log: each is printed when it is new."""
+    """Return the lines for log output; the caller prints those that are new."""
     head = ": ".join(part for part in (title(stage), reason(stage)) if part)
     return (head, *stranded(stage), *absent(stage), *waves(stage), *devices(stage))
 
 
 def picture(stage: Stage, now: float) -> tuple[str, ...]:
-    """Return everything, for a screen that is drawn again and again."""
-    said = [part for part in (reason(stage), clock(stage, now)) if part]
-    said += (*stranded(stage), *absent(stage))
-    return (title(stage), *_indented((*said, *waves(stage), *devices(stage))))
+    """Return all lines of the live view, which is redrawn continuously."""
+    notes = [part for part in (reason(stage), clock(stage, now)) if part]
+    notes += (*stranded(stage), *absent(stage))
+    return (title(stage), *_indented((*notes, *waves(stage), *devices(stage))))
 
 
 def trouble(stage: Stage) -> tuple[str, ...]:
-    """Return why the new version failed, device by device, with its last log lines."""
-    found = failures(stage)
+    """Return each failed replica's reason and last log lines."""
+    failed = failures(stage)
     lines: list[str] = []
-    for each in found[:LOGS_MAX]:
-        lines.append(f"{_who(each)} failed: {each.reason or 'no reason was given'}")
-        lines += _indented(each.last_lines[-LINES_MAX:])
-        lines += (f"→ {words}" for words in advice(each.last_lines))
-    more = len(found) - LOGS_MAX
+    for replica in failed[:LOGS_MAX]:
+        lines.append(f"{_label(replica)} failed: {replica.reason or 'no reason given'}")
+        lines += _indented(replica.last_lines[-LINES_MAX:])
+        lines += (f"→ {hint}" for hint in advice(replica.last_lines))
+    more = len(failed) - LOGS_MAX
     if more > 0:
-        others = ", ".join(sorted({each.node for each in found[LOGS_MAX:]}))
+        others = ", ".join(sorted({replica.node for replica in failed[LOGS_MAX:]}))
         lines.append(f"and {more} more failed, on {others}")
     return tuple(lines)
 
 
 def history(rows: Iterable[Revision]) -> str:
-    """Return the versions of a deployment as a table, newest first."""
-    titles = ("VERSION", "SIGNED", "WORKLOADS", "")
+    """Return the revisions of a deployment as a table, newest first."""
+    titles = ("REVISION", "SIGNED", "WORKLOADS", "")
     shown = sorted(rows, key=lambda row: -row.version)
     return tables.table(titles, (_revision(row) for row in shown))
 
@@ -216,29 +217,29 @@ def _phase(stage: Stage) -> str:
     if stage.phase == "paused":
         return "paused by an operator" if is_paused_by_hand(stage) else "paused"
     if stage.phase == "going-back":
-        return f"going back to version {stage.fallback}"
+        return f"rolling back to revision {stage.fallback}"
     if stage.phase == "failed" and not stage.fallback:
         return "failed"
     return PHASES.get(stage.phase, stage.phase)
 
 
-def _wave(stage: Stage, number: int, found: Tally) -> str:
-    line = f"wave {number} of {stage.waves}: {found.proved} of {found.total} proved"
+def _wave(stage: Stage, number: int, counts: Tally) -> str:
+    line = f"wave {number} of {stage.waves}: {counts.proved} of {counts.total} verified"
     if not stage.strategy:
-        line = f"{found.proved} of {found.total} healthy"
+        line = f"{counts.proved} of {counts.total} healthy"
     more = (
-        (found.failed, "failed"),
-        (found.changing, "changing"),
-        (found.offline, "offline"),
+        (counts.failed, "failed"),
+        (counts.changing, "updating"),
+        (counts.offline, "offline"),
     )
-    said = [f"{count} {what}" for count, what in more if count]
-    if not found.total:
-        return f"wave {number} of {stage.waves}: nobody is in it"
-    return ", ".join((line, *said))
+    extras = [f"{count} {what}" for count, what in more if count]
+    if not counts.total:
+        return f"wave {number} of {stage.waves}: empty"
+    return ", ".join((line, *extras))
 
 
-def _standing(stage: Stage, unit: Unit) -> str:
-    """Return where a replica is: what counts most comes first."""
+def _replica_state(stage: Stage, unit: Unit) -> str:
+    """Return a replica's progress state, checking the most important first."""
     if unit.bad:
         return "failed"
     is_new = unit.version == stage.version
@@ -252,28 +253,29 @@ def _standing(stage: Stage, unit: Unit) -> str:
     return "changing" if is_new or unit.wanted == stage.version else "waits"
 
 
-def _unit(stage: Stage, unit: Unit) -> str:
+def _format_replica(stage: Stage, unit: Unit) -> str:
     why = f" ({unit.reason})" if unit.reason else ""
-    at = f"version {unit.version}" if unit.version else "no version"
-    match _standing(stage, unit):
+    at = f"revision {unit.version}" if unit.version else "no revision"
+    match _replica_state(stage, unit):
         case "failed":
-            return f"{_who(unit)}: failed{why}, at {at}"
+            return f"{_label(unit)}: failed{why}, at {at}"
         case "offline":
-            gets = f"; gets {unit.wanted} when it is back"
+            gets = f"; updates to {unit.wanted} on reconnecting"
             is_behind = unit.wanted not in {0, unit.version}
-            return f"{_who(unit)}: offline at {at}{gets if is_behind else ''}"
+            return f"{_label(unit)}: offline at {at}{gets if is_behind else ''}"
         case "back":
-            return f"{_who(unit)}: going back to version {unit.wanted}{why}"
+            return f"{_label(unit)}: rolling back to revision {unit.wanted}{why}"
         case _ if unit.version != stage.version:
-            return f"{_who(unit)}: changing, still at {at}{why}"
+            state = f"updating from {at}" if unit.version else "pending"
+            return f"{_label(unit)}: {state}{why}"
         case _ if unit.healthy:
-            trial = ", proving itself" if stage.strategy else ""
-            return f"{_who(unit)}: healthy{trial}"
+            trial = ", in bake time" if stage.strategy else ""
+            return f"{_label(unit)}: healthy{trial}"
         case _:
-            return f"{_who(unit)}: {unit.state or 'starting'}{why}"
+            return f"{_label(unit)}: {unit.state or 'starting'}{why}"
 
 
-def _who(unit: Unit) -> str:
+def _label(unit: Unit) -> str:
     place = f" on {unit.node}" if unit.node else ""
     return f"{replica_of(Slot(unit.slot))}{place}"
 
@@ -283,10 +285,14 @@ def _indented(lines: Iterable[str]) -> tuple[str, ...]:
 
 
 def advice(lines: Iterable[str]) -> tuple[str, ...]:
-    """Return what helps a program that wrote these lines last, each sentence once."""
-    said = tuple(lines)
+    """Return hints for well-known errors in a failed container's last log lines.
+
+    Most images expect to start as root with fourteen capabilities. Here they start with
+    none, which causes the same few errors.
+    """
+    log = tuple(lines)
     return tuple(
-        f"{words} ({PAGE})"
-        for habit, words in HABITS
-        if any(habit.search(line) for line in said)
+        f"{hint} ({PAGE})"
+        for pattern, hint in HABITS
+        if any(pattern.search(line) for line in log)
     )

@@ -51,7 +51,10 @@ def test_all_healthy_is_done():
     """Exit 0, with their number."""
     found = status(row(1), row(2))
     assert judge(found) == Done()
-    assert outcome.ending(at_once.stage(found, TWO)) == "web 2: done, 2 of 2 work"
+    assert (
+        outcome.ending(at_once.stage(found, TWO))
+        == "web: revision 2 deployed, 2/2 replicas healthy"
+    )
 
 
 def test_one_that_starts_is_waited_for():
@@ -59,8 +62,8 @@ def test_one_that_starts_is_waited_for():
     starting = row(2, state="pulling", healthy=False, reason="12 MB")
     assert judge(status(row(1), starting)) == Going()
     assert told(row(1), starting) == (
-        "web 2: rolling out",
-        "1 of 2 healthy, 1 changing",
+        "web: revision 2 rolling out",
+        "1 of 2 healthy, 1 updating",
         "web.2 on n2: pulling (12 MB)",
         "web.1 on n1: healthy",
     )
@@ -85,10 +88,10 @@ def test_a_device_that_cannot_run_it_fails_the_deploy():
     """With its name and its reason; there is no version to go back to."""
     bad = row(2, state="failed", healthy=False, reason="no image for arm")
     assert judge(status(row(1), bad)) == Failed(
-        problem="cannot bring web 2 about: a device failed"
+        problem="cannot deploy revision 2 of web: a device failed"
         " (web.2 on n2: no image for arm)"
     )
-    assert told(row(1), bad)[0] == "web 2: failed"
+    assert told(row(1), bad)[0] == "web: revision 2 failed"
 
 
 def test_a_few_restarts_are_waited_out():
@@ -125,7 +128,7 @@ def test_what_works_by_now_has_not_failed():
 def test_what_still_runs_the_version_before_says_so():
     """Healthy alone would sound as if it were done; nor does it go back."""
     old, bad = row(1, revision=1), row(2, state="failed", healthy=False)
-    assert told(old, bad)[-1] == "web.1 on n1: changing, still at version 1"
+    assert told(old, bad)[-1] == "web.1 on n1: updating from revision 1"
 
 
 def test_restarts_of_a_healthy_replica_are_history():

@@ -30,22 +30,26 @@ def test_a_word_that_changes_something_is_signed(phase, action):
 @pytest.mark.parametrize(
     ("phase", "action", "problem"),
     [
-        ("idle", "pause", "no rollout is under way; only a deployment with [rollout]"),
-        ("idle", "promote", "no rollout is under way"),
-        ("done", "pause", "its rollout is done; `edgectl rollout undo web` takes it"),
+        (
+            "idle",
+            "pause",
+            "no rollout is in progress; that needs a [rollout]",
+        ),
+        ("idle", "promote", "no rollout is in progress"),
+        ("done", "pause", "its rollout is done; `edgectl rollout undo web` rolls it"),
         ("done", "abort", "its rollout is done"),
-        ("failed", "resume", "failed and was taken back; `edgectl deploy` a mended"),
+        ("failed", "resume", "failed and was rolled back; `edgectl deploy` a fixed"),
         ("aborted", "abort", "its rollout was aborted"),
-        ("going-back", "pause", "it goes back already"),
-        ("paused", "pause", "it is paused; `edgectl rollout resume web` goes on"),
+        ("going-back", "pause", "it is already rolling back"),
+        ("paused", "pause", "it is paused; `edgectl rollout resume web` continues it"),
         ("rolling", "resume", "it is not paused; `edgectl rollout watch web` shows it"),
-        ("waiting", "promote", "its window is closed; devices begin when it opens"),
+        ("waiting", "promote", "its window is closed; devices start when it opens"),
     ],
 )
 def test_a_word_that_changes_nothing_is_refused(phase, action, problem):
     """With what to do instead."""
     said = control.refusal(stage(phase=phase), action, 2)
-    assert said.startswith(f"cannot {action} web 2: ")
+    assert said.startswith(f"cannot {action} revision 2 of web: ")
     assert problem in said
 
 
@@ -71,8 +75,11 @@ def test_a_promote_for_who_is_stranded_opens_no_further_wave():
     found = stage(wave=1, stranded=("n2", "n3"))
     assert control.wave(found, "promote", None) == 0
     assert control.wave(stage(wave=1), "promote", None) == 1
-    assert control.intent(found, "promote") == "web 2 reaches n2, n3 without proof"
-    assert control.outcome(found, "promote") == "web 2 goes to n2, n3"
+    assert (
+        control.intent(found, "promote")
+        == "web: revision 2 will reach n2, n3 without health proofs"
+    )
+    assert control.outcome(found, "promote") == "web: revision 2 released to n2, n3"
     many = stage(stranded=tuple(f"n{n}" for n in range(9)))
     assert control.stranded(many) == "n0, n1, n2 and 6 more"
 
@@ -99,14 +106,15 @@ def test_after_the_last_wave_there_is_nothing_to_promote():
 def test_without_a_way_back_there_is_nothing_to_say(action):
     """A first version is everywhere at once, whatever its limits."""
     said = control.refusal(stage(fallback=0), action, 2)
-    assert "there is no version to go back to, so it is everywhere at once" in said
+    assert "no rollback target, so it was deployed everywhere at once" in said
 
 
 def test_a_word_is_about_the_newest_version():
     """Which the hub may not have begun with, or which it may hide."""
     early = control.refusal(stage(), "pause", 3)
     assert early == (
-        "cannot pause web 3: the hub has not begun with it yet; try again in a moment"
+        "cannot pause revision 3 of web: the hub has not started it yet; try again"
+        " in a moment"
     )
     assert "run `edgectl doctor`" in control.refusal(stage(version=4), "pause", 3)
 
@@ -116,19 +124,29 @@ def test_a_word_is_about_the_newest_version():
     [
         (
             "pause",
-            "web 2 changes on no further device until it is resumed",
-            "web 2 is paused; `edgectl rollout resume web` goes on",
+            "web: revision 2 will reach no more devices until it is resumed",
+            "web: revision 2 paused; continue with `edgectl rollout resume web`",
         ),
-        ("resume", "web 2 goes on with wave 1 of 2", "web 2 goes on"),
+        (
+            "resume",
+            "web: revision 2 will continue with wave 1 of 2",
+            "web: revision 2 resumed",
+        ),
         (
             "promote",
-            "web 2 goes on to wave 2 of 2 without waiting for proof",
-            "web 2 goes on to wave 2 of 2",
+            "web: revision 2 will continue to wave 2 of 2 without health proofs",
+            "web: revision 2 continues to wave 2 of 2",
         ),
         (
             "abort",
-            "web 2 is given up: 2 of 3 replicas have it and go back to version 1",
-            "web 2 goes back to version 1; `edgectl rollout watch web` shows it",
+            (
+                "web: revision 2 will be aborted: 2 of 3 replicas have it and will roll"
+                " back to revision 1"
+            ),
+            (
+                "web: revision 2 rolls back to revision 1; follow it with `edgectl"
+                " rollout watch web`"
+            ),
         ),
     ],
 )
@@ -142,7 +160,10 @@ def test_what_will_be_done_and_what_was_done_is_said(action, intent, outcome):
 def test_promote_of_a_new_set_is_the_switch():
     """Blue and green run side by side."""
     found = stage(phase="promotable")
-    assert control.outcome(found, "promote") == "web 2 goes on to the switch"
+    assert (
+        control.outcome(found, "promote")
+        == "web: revision 2 continues to the switchover"
+    )
 
 
 BLUE_GREEN = {"strategy": "blue-green", "waves": 1}
@@ -151,13 +172,13 @@ BLUE_GREEN = {"strategy": "blue-green", "waves": 1}
 def test_a_new_set_is_promoted_when_it_is_up():
     """Not before: the switch is to something that works."""
     early = control.refusal(stage(**BLUE_GREEN), "promote", 2)
-    assert "the new set is not up yet" in early
+    assert "the new replicas are not healthy yet" in early
     held = control.refusal(stage(**BLUE_GREEN, phase="paused"), "promote", 2)
-    assert "it is paused; `edgectl rollout resume web` goes on" in held
+    assert "it is paused; `edgectl rollout resume web` continues it" in held
     ready = stage(**BLUE_GREEN, phase="promotable")
     assert control.refusal(ready, "promote", 2) == ""
     assert control.intent(ready, "promote") == (
-        "web 2 is switched to: version 1 is kept for a while, and leaves"
+        "web: revision 2 will go live; revision 1 is kept for a while, then removed"
     )
 
 
@@ -194,10 +215,11 @@ def test_a_resume_stands_for_the_proof_that_nobody_can_give():
     assert control.refusal(found, "resume", 2, is_unproved=True) == ""
     assert control.wave(found, "resume", None, is_unproved=True) == 1
     assert control.intent(found, "resume", is_unproved=True) == (
-        "web 2 goes on to wave 2 of 2 without proof: it failed on n1"
+        "web: revision 2 will continue to wave 2 of 2 without health proofs: it"
+        " failed on n1"
     )
     said = control.outcome(found, "resume", is_unproved=True)
-    assert said == "web 2 goes on to wave 2 of 2"
+    assert said == "web: revision 2 continues to wave 2 of 2"
 
 
 @pytest.mark.parametrize(
@@ -221,7 +243,8 @@ def test_a_wave_without_anybody_left_is_named():
     """Its devices were drained, or left the fleet."""
     found = stage(unit(3), phase="paused")
     assert control.intent(found, "resume", is_unproved=True) == (
-        "web 2 goes on to wave 2 of 2 without proof: no device of wave 1 can prove it"
+        "web: revision 2 will continue to wave 2 of 2 without health proofs: no"
+        " device of wave 1 can verify it"
     )
 
 
@@ -237,9 +260,9 @@ def test_what_failed_while_an_operator_paused_it_is_not_resumed_unseen():
     found = stage(bad(1), unit(2), phase="paused", control=word("pause"))
     assert control.is_unproved(found, NEWEST)
     assert control.refusal(found, "resume", 2, is_unproved=True) == (
-        "cannot resume web 2: it failed on n1 while it was paused, and too few are "
-        "left to prove it; `edgectl rollout promote web` goes on all the same, "
-        "`edgectl rollout abort web` takes it back"
+        "cannot resume revision 2 of web: it failed on n1 while paused, and too few "
+        "can verify it; `edgectl rollout promote web` continues anyway, "
+        "`edgectl rollout abort web` rolls it back"
     )
     assert control.refusal(found, "promote", 2, is_unproved=True) == ""
     away = stage(unit(1, online=False), phase="paused", control=word("pause"))
@@ -252,8 +275,9 @@ def test_what_failed_everywhere_goes_on_nowhere(action, changes):
     """The words that work are said at once."""
     found = stage(bad(1), bad(2), phase="paused", **changes)
     assert control.refusal(found, action, 2) == (
-        f"cannot {action} web 2: it failed everywhere; `edgectl rollout abort web`, "
-        "or `edgectl deploy` a mended version"
+        f"cannot {action} revision 2 of web: it failed everywhere; `edgectl rollout"
+        " abort web`, "
+        "or `edgectl deploy` a fixed revision"
     )
     assert control.refusal(found, "abort", 2) == ""
 
@@ -264,4 +288,4 @@ def test_a_wave_that_holds_nobody_is_passed_over(action):
     found = stage(bad(1), unit(2, wave=3), phase="paused", waves=3)
     assert control.wave(found, action, None, is_unproved=True) == 2
     said = control.outcome(found, action, is_unproved=True)
-    assert said == "web 2 goes on to wave 3 of 3"
+    assert said == "web: revision 2 continues to wave 3 of 3"

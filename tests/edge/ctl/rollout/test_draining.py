@@ -34,9 +34,9 @@ def told(found, failover="none"):
 @pytest.mark.parametrize(
     ("failover", "way"),
     [
-        ("available", "stays until a copy elsewhere is healthy"),
+        ("available", "stays until its replacement is healthy"),
         ("strict", "stops here before it starts elsewhere"),
-        ("none", "ends here and starts where the hub finds a place"),
+        ("none", "stops here and is rescheduled by the hub"),
     ],
 )
 def test_each_mode_leaves_in_its_way(failover, way):
@@ -46,7 +46,7 @@ def test_each_mode_leaves_in_its_way(failover, way):
 
 def test_one_on_each_device_ends():
     """It has no other place to go."""
-    assert "ends here" in told(row("web/web@n1"))[0]
+    assert "stops here" in told(row("web/web@n1"))[0]
 
 
 def test_what_is_elsewhere_is_no_matter():
@@ -105,9 +105,9 @@ def test_an_end_says_what_goes_and_what_stays():
     )
     web = a.deployment("web", 3, workloads=(workload,))
     assert draining.ending(web, [row(), row("web/web.2", "n2"), row(node="")]) == (
-        "web 3 ends: 2 replicas on n1, n2",
-        "its secrets leave the devices: token",
+        "deleting web (revision 3) stops 2 replicas on n1, n2",
+        "its secrets are removed from devices: token",
         "its volumes stay on the devices: data",
     )
     bare = a.deployment("web", 3)
-    assert draining.ending(bare, []) == ("web 3 ends: nothing runs",)
+    assert draining.ending(bare, []) == ("deleting web (revision 3) stops no replicas",)

@@ -51,7 +51,7 @@ def test_a_signer_who_left_is_believed_by_the_line():
 def test_another_version_in_its_place_is_refused():
     """Signed by an operator of that time, and still not what was built upon."""
     forged = a.deployment("web", 1, workloads=(a.workload("evil"),))
-    with pytest.raises(TrustError, match="what the hub shows is not its parent"):
+    with pytest.raises(TrustError, match="is not its parent"):
         old_versions.ancestor(a.signed(forged), SECOND, ledger())
 
 
@@ -59,10 +59,10 @@ def test_another_version_in_its_place_is_refused():
     ("shown", "problem"),
     [
         (a.signed(FIRST, a.STRANGER), "no operator of this fleet signed"),
-        (b"{}", "cannot trust an old version of web"),
-        (a.signed(SECOND), "the hub shows version 2 in its place"),
-        (a.signed(a.deployment("api", 1)), "the hub shows something else"),
-        (a.signed(a.voucher()), "the hub shows something else"),
+        (b"{}", "cannot trust an old revision of web"),
+        (a.signed(SECOND), "the hub returned revision 2 instead"),
+        (a.signed(a.deployment("api", 1)), "the hub returned another document"),
+        (a.signed(a.voucher()), "the hub returned another document"),
         (a.signed(msgspec.structs.replace(FIRST, fleet="other")), "it is for fleet"),
     ],
 )

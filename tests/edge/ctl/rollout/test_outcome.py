@@ -47,8 +47,8 @@ def test_failed_says_why_and_where():
     found = stage(bad(1), phase="failed", reason="a device failed its trial")
     assert outcome.judge(found, 2) == Failed(
         problem=(
-            "cannot bring web 2 about: a device failed its trial"
-            " (web.1 on n1: exit code 1); version 1 runs again"
+            "cannot deploy revision 2 of web: a device failed its trial"
+            " (web.1 on n1: exit code 1); rolled back to revision 1"
         )
     )
 
@@ -59,7 +59,7 @@ def test_a_reason_that_names_the_device_stands_alone():
     verdict = outcome.judge(stage(bad(1), bad(2), phase="failed", reason=reason), 2)
     assert isinstance(verdict, Failed)
     assert verdict.problem == (
-        f"cannot bring web 2 about: {reason}; version 1 runs again"
+        f"cannot deploy revision 2 of web: {reason}; rolled back to revision 1"
     )
 
 
@@ -74,7 +74,7 @@ def test_an_abort_is_a_failure_of_its_own():
     """Exit 6 for whoever watches the deploy."""
     verdict = outcome.judge(stage(phase="aborted"), 2)
     assert isinstance(verdict, Failed)
-    assert "an operator aborted it; version 1 runs again" in verdict.problem
+    assert "an operator aborted it; rolled back to revision 1" in verdict.problem
 
 
 def test_a_rollout_that_stands_still_by_itself_is_held():
@@ -82,7 +82,7 @@ def test_a_rollout_that_stands_still_by_itself_is_held():
     verdict = outcome.judge(stage(phase="paused", reason="nothing proved in 10m"), 2)
     assert isinstance(verdict, Held)
     assert verdict.problem == (
-        "cannot go on with web 2: nothing proved in 10m; it is paused: "
+        "cannot continue revision 2 of web: nothing proved in 10m; it is paused: "
         "`edgectl rollout resume web` or `edgectl rollout abort web`"
     )
 
@@ -92,16 +92,18 @@ def test_after_a_failure_the_words_that_work_are_named():
     found = stage(bad(1), unit(2), phase="paused", reason="it failed on n1")
     assert outcome.judge(found, 2) == Held(
         problem=(
-            "cannot go on with web 2: it failed on n1; it is paused: `edgectl rollout "
-            "resume web` goes on without what failed, `edgectl rollout abort web` "
-            "takes it back"
+            "cannot continue revision 2 of web: it failed on n1; it is paused:"
+            " `edgectl rollout "
+            "resume web` skips the failed devices, `edgectl rollout abort web` "
+            "rolls it back"
         )
     )
     found = stage(bad(1), phase="paused", reason="it failed on n1")
     assert outcome.judge(found, 2) == Held(
         problem=(
-            "cannot go on with web 2: it failed on n1; it is paused: `edgectl rollout "
-            "abort web`, or `edgectl deploy` a mended version"
+            "cannot continue revision 2 of web: it failed on n1; it is paused:"
+            " `edgectl rollout "
+            "abort web`, or `edgectl deploy` a fixed revision"
         )
     )
 
@@ -133,7 +135,8 @@ def test_a_new_set_that_is_up_is_an_end_that_says_how_to_go_on():
     found = stage(proved(1), away, phase="promotable", strategy="blue-green")
     assert outcome.judge(found, 2) == Ready(waiting=("n2",))
     assert outcome.ending(found, "3.1 s") == (
-        "web 2 runs beside version 1, 3.1 s: `edgectl rollout promote web` switches to"
+        "web: revision 2 runs beside revision 1 (3.1 s): `edgectl rollout promote"
+        " web` switches to"
         " it, `edgectl rollout abort web` removes it"
     )
 
@@ -141,4 +144,7 @@ def test_a_new_set_that_is_up_is_an_end_that_says_how_to_go_on():
 def test_a_good_end_counts_what_works():
     """Who is offline, or failed before, is missing."""
     found = stage(proved(1), unit(2, online=False), phase="done")
-    assert outcome.ending(found, "3.1 s") == "web 2: done, 1 of 2 work, 3.1 s"
+    assert (
+        outcome.ending(found, "3.1 s")
+        == "web: revision 2 deployed, 1/2 replicas healthy (3.1 s)"
+    )

@@ -22,21 +22,25 @@ HALF = stage(
 def test_the_title_says_the_whole():
     """Version, kind, phase, wave."""
     assert (
-        rollout_text.title(HALF) == "web 2 (canary, over 1): rolling out, wave 2 of 2"
+        rollout_text.title(HALF)
+        == "web: revision 2 (canary, replacing 1) rolling out, wave 2 of 2"
     )
 
 
 def test_the_clock_says_what_is_left():
     """Of the limit, and of the time."""
     assert rollout_text.clock(HALF, a.NOW) == (
-        "1 away of 1 allowed, 3 min 20 s left to prove itself"
+        "1 unavailable, 1 allowed, 3 min 20 s left to become healthy"
     )
 
 
 @pytest.mark.parametrize("deadline", [0.0, None, a.NOW - 1])
 def test_no_deadline_is_no_time_left(deadline):
     """Nor is one that passed: the verdict is about to come."""
-    assert rollout_text.clock(stage(deadline=deadline), a.NOW) == "0 away of 1 allowed"
+    assert (
+        rollout_text.clock(stage(deadline=deadline), a.NOW)
+        == "0 unavailable, 1 allowed"
+    )
 
 
 def test_a_closed_window_says_when_it_opens():
@@ -61,14 +65,14 @@ def test_a_pause_by_hand_needs_no_reason():
 @pytest.mark.parametrize(
     ("changes", "said"),
     [
-        ({"phase": "idle", "strategy": "", "fallback": 0}, "web 2: no rollout"),
+        ({"phase": "idle", "strategy": "", "fallback": 0}, "revision 2 has no rollout"),
         ({"phase": "waiting"}, "waiting for its window"),
         ({"phase": "paused", "control": word("pause")}, "paused by an operator, wave"),
         ({"phase": "paused"}, "paused, wave 1 of 2"),
-        ({"phase": "going-back"}, "going back to version 1"),
-        ({"phase": "failed"}, "failed, taken back"),
-        ({"phase": "aborted"}, "aborted, taken back"),
-        ({"phase": "done"}, "web 2 (canary, over 1): done"),
+        ({"phase": "going-back"}, "rolling back to revision 1"),
+        ({"phase": "failed"}, "failed, rolled back"),
+        ({"phase": "aborted"}, "aborted, rolled back"),
+        ({"phase": "done"}, "web: revision 2 (canary, replacing 1) done"),
         ({"phase": "promotable"}, "ready for `edgectl rollout promote`"),
         ({"phase": "invented"}, "invented"),
     ],
@@ -84,16 +88,16 @@ def test_a_wave_is_counted():
         total=1, proved=1, changing=0, failed=0, offline=0
     )
     assert rollout_text.waves(HALF) == (
-        "wave 1 of 2: 1 of 1 proved",
-        "wave 2 of 2: 0 of 3 proved, 1 changing, 1 offline",
+        "wave 1 of 2: 1 of 1 verified",
+        "wave 2 of 2: 0 of 3 verified, 1 updating, 1 offline",
     )
 
 
 def test_a_wave_nobody_is_in_says_so():
     """0 of 0 proved would sound finished."""
     assert rollout_text.waves(stage(unit(2))) == (
-        "wave 1 of 2: nobody is in it",
-        "wave 2 of 2: 0 of 1 proved",
+        "wave 1 of 2: empty",
+        "wave 2 of 2: 0 of 1 verified",
     )
 
 
@@ -109,11 +113,11 @@ def test_failures_come_first_and_what_is_quiet_is_left_out():
         unit(7, online=False),
     )
     assert rollout_text.devices(found) == (
-        "web.1 on n1: failed (exit code 1), at version 1",
-        "web.2 on n2: healthy, proving itself",
-        "web.6 on n6: changing, still at no version",
-        "web.4 on n4: offline at version 1; gets 2 when it is back",
-        "web.7 on n7: offline at version 1",
+        "web.1 on n1: failed (exit code 1), at revision 1",
+        "web.2 on n2: healthy, in bake time",
+        "web.6 on n6: pending",
+        "web.4 on n4: offline at revision 1; updates to 2 on reconnecting",
+        "web.7 on n7: offline at revision 1",
     )
 
 
@@ -121,19 +125,19 @@ def test_the_way_back_is_shown():
     """Who is not there yet."""
     found = stage(bad(1), proved(2, wanted=1), unit(3), phase="going-back")
     assert rollout_text.devices(found) == (
-        "web.1 on n1: failed (exit code 1), at version 1",
-        "web.2 on n2: going back to version 1",
+        "web.1 on n1: failed (exit code 1), at revision 1",
+        "web.2 on n2: rolling back to revision 1",
     )
 
 
 def test_a_log_has_nothing_that_changes_every_second():
     """Or it would never end."""
     assert rollout_text.news(HALF)[0] == (
-        "web 2 (canary, over 1): rolling out, wave 2 of 2"
+        "web: revision 2 (canary, replacing 1) rolling out, wave 2 of 2"
     )
     assert rollout_text.news(HALF)[-2:] == (
-        "web.2 on n2: changing, still at version 1 (12 MB)",
-        "web.3 on n3: offline at version 1; gets 2 when it is back",
+        "web.2 on n2: updating from revision 1 (12 MB)",
+        "web.3 on n3: offline at revision 1; updates to 2 on reconnecting",
     )
 
 
@@ -142,7 +146,7 @@ def test_a_picture_is_all_of_it():
     lines = rollout_text.picture(HALF, a.NOW)
     assert lines[0] == rollout_text.title(HALF)
     assert lines[1] == f"  {rollout_text.clock(HALF, a.NOW)}"
-    assert lines[2] == "  wave 1 of 2: 1 of 1 proved"
+    assert lines[2] == "  wave 1 of 2: 1 of 1 verified"
     assert len(lines) == 6
     failed = rollout_text.picture(stage(bad(1), phase="failed", reason="n1"), a.NOW)
     assert failed[1] == "  n1"
@@ -151,7 +155,7 @@ def test_a_picture_is_all_of_it():
 def test_who_needs_the_operators_word_is_named_with_it():
     """In the picture and in the log."""
     found = stage(phase="done", stranded=("n2", "n3"))
-    line = "no evidence is left for n2, n3: `edgectl rollout promote web`"
+    line = "no health proofs remain for n2, n3: `edgectl rollout promote web`"
     assert f"  {line}" in rollout_text.picture(found, a.NOW)
     assert line in rollout_text.news(found)
     back = stage(phase="failed", stranded=("n2",))
@@ -161,7 +165,10 @@ def test_who_needs_the_operators_word_is_named_with_it():
 def test_a_log_has_the_reason_behind_the_title():
     """In one line."""
     lines = rollout_text.news(stage(phase="paused", reason="no proof"))
-    assert lines[0] == "web 2 (canary, over 1): paused, wave 1 of 2: no proof"
+    assert (
+        lines[0]
+        == "web: revision 2 (canary, replacing 1) paused, wave 1 of 2: no proof"
+    )
 
 
 def test_one_that_starts_is_told_by_its_state():
@@ -184,7 +191,7 @@ def test_a_long_log_is_its_end():
     """And a device without any says so."""
     log = tuple(f"line {number}" for number in range(50))
     lines = rollout_text.trouble(stage(bad(1, last_lines=log, reason="")))
-    assert lines[0] == "web.1 on n1 failed: no reason was given"
+    assert lines[0] == "web.1 on n1 failed: no reason given"
     assert lines[1:] == tuple(f"  line {number}" for number in range(30, 50))
 
 
@@ -203,7 +210,7 @@ def test_history_is_newest_first():
         Revision(version=3, issued_at=120.0, workloads=1, is_newest=True),
     )
     assert [line.split() for line in rollout_text.history(rows).splitlines()] == [
-        ["VERSION", "SIGNED", "WORKLOADS"],
+        ["REVISION", "SIGNED", "WORKLOADS"],
         ["3", "1970-01-01", "00:02:00", "1", "newest"],
         ["2", "1970-01-01", "00:01:00", "-", "deleted"],
         ["1", "1970-01-01", "00:00:00", "2"],
@@ -219,7 +226,7 @@ def test_an_ended_deployment_says_so_in_its_history():
 def test_two_sets_have_nobody_away():
     """The old one serves until the promote."""
     found = stage(strategy="blue-green", deadline=a.NOW + 200)
-    assert rollout_text.clock(found, a.NOW) == "3 min 20 s left to prove itself"
+    assert rollout_text.clock(found, a.NOW) == "3 min 20 s left to become healthy"
     assert rollout_text.clock(stage(strategy="blue-green"), a.NOW) == ""
 
 
@@ -227,7 +234,7 @@ def test_a_wave_whose_devices_are_offline_names_the_promote():
     """Nothing else would move it before they are back."""
     found = stage(unit(1, online=False), unit(2))
     (line,) = rollout_text.absent(found)
-    assert line.endswith("`edgectl rollout promote web` goes on without")
+    assert line.endswith("`edgectl rollout promote web` continues without them")
     assert line in rollout_text.news(found)
     for other in (
         stage(),
