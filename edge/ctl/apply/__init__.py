@@ -1,1 +1,1 @@
-"""Open this to change what a folder of manifests is, and how all of it is applied."""
+"""`edgectl apply`: reads a folder of manifests and applies it to the fleet (GitOps)."""

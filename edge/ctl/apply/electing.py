@@ -1,4 +1,4 @@
-"""Gives sites the voters that a folder names: one change, then the next."""
+"""Changes each site's lease voters to those in ``fleet.toml``, one voter at a time."""
 
 import time
 from collections.abc import Iterator, Mapping, Sequence
@@ -19,40 +19,45 @@ LOOK_EVERY = 0.5  # seconds; a device reports within about one
 
 
 class Election(Struct, frozen=True, kw_only=True):
-    """How one site gets other voters."""
+    """The steps that change the voters of one site."""
 
     site: str
     before: tuple[str, ...]
     after: tuple[str, ...]
-    """Names, as `before`."""
+    """Device names, as in `before`."""
     steps: tuple[tuple[str, ...], ...]
-    """The ids in each version that has to be signed."""
+    """The voters' device ids in each version that has to be signed."""
 
 
 def needed(
     opened: Fleet,
     wanted: Mapping[str, tuple[str, ...]],
     rows: Sequence[NodeRow],
-    words: Sequence[Node],
+    approvals: Sequence[Node],
 ) -> Iterator[Election]:
-    """Yield the sites whose voters differ; ``words`` approve devices along with it."""
+    """Yield a change for each site whose voters differ from ``wanted``.
+
+    ``approvals`` are node documents that are submitted together with the change.
+    """
     if not wanted:
         return
     opened.fetch(*DEVICES, "voters/")
     opened.warn()
-    ledger, new = opened.ledger, {each.device for each in words}
-    able = [e for e in approval.devices(ledger) if e.id in new or ledger.may_run(e.id)]
-    heard = {each.id for each in rows if each.reporting}
+    ledger, new = opened.ledger, {each.device for each in approvals}
+    approved = [
+        e for e in approval.devices(ledger) if e.id in new or ledger.may_run(e.id)
+    ]
+    reporting = {each.id for each in rows if each.reporting}
     for site, names in sorted(wanted.items()):
-        there = [each for each in able if each.site == site]
-        after = voters.chosen(None, Wish(named=names), site, there, {})
-        held = ledger.voters.get(site)
-        steps = voters.steps(held.voters if held else (), after, heard)
+        at_site = [each for each in approved if each.site == site]
+        after = voters.chosen(None, Wish(named=names), site, at_site, {})
+        current = ledger.voters.get(site)
+        steps = voters.steps(current.voters if current else (), after, reporting)
         if not steps:
             continue
         if not authority.covers_device(opened.me.scope, site, {}):
             problem = (
-                f"cannot name the voters of site {site!r}: it is beyond your scope"
+                f"cannot set the voters of site {site!r}: it is outside your scope"
             )
             raise Ended(Exit.NOT_ALLOWED, problem)
         before = voting.standing(ledger, site).voters
@@ -60,23 +65,23 @@ def needed(
 
 
 def wait(opened: Fleet, site: str, within: float) -> None:
-    """Return once the next version of a site's voters may be signed."""
-    ends_at, said = time.monotonic() + within, ""
+    """Wait until a majority holds the current voter list, so the next may be signed."""
+    deadline, last_reason = time.monotonic() + within, ""
     while why := voting.unfinished(
         voting.standing(opened.ledger, site, opened.hub.nodes())
     ):
-        if time.monotonic() > ends_at:
+        if time.monotonic() > deadline:
             problem = f"cannot change the voters of site {site!r} yet: {why}"
-            raise Ended(Exit.TIMED_OUT, f"{problem}; the next apply goes on from here")
-        if why != said:
+            raise Ended(Exit.TIMED_OUT, f"{problem}; run apply again to continue")
+        if why != last_reason:
             terminal.tell(f"  voters of {site}: {why}")
-            said = why
+            last_reason = why
         time.sleep(LOOK_EVERY)
 
 
-def finish(opened: Fleet, election: Election, within: float) -> None:
-    """Sign the steps after the first, each once the one before is known."""
+def finish(opened: Fleet, election: Election, timeout: float) -> None:
+    """Submit the steps after the first, each once a majority holds the previous one."""
     for step in election.steps[1:]:
-        wait(opened, election.site, within)
+        wait(opened, election.site, timeout)
         opened.submit(ballot.document(opened, election.site, step))
     terminal.tell(voting.meaning(voting.standing(opened.ledger, election.site)))

@@ -1,4 +1,4 @@
-"""``fleet.toml`` beside manifests: whose folder it is, its labels and its voters."""
+"""Parses ``fleet.toml``: a folder's target fleet, device labels and site voters."""
 
 from collections.abc import Mapping
 
@@ -13,26 +13,29 @@ from edge.names import FACT_PREFIX
 NAME = "fleet.toml"
 NODES_MAX = 10_000
 KEYS = {"fleet": "", "set": "", "images_from": "", "node": "", "site": ""}
-NODE_KEYS = {"labels": "", "site": "a device's site comes with its token; leave it out"}
+NODE_KEYS = {
+    "labels": "",
+    "site": "a device's site is set by its join token; remove it",
+}
 
 
 class FleetFile(Struct, frozen=True, kw_only=True):
-    """What it says."""
+    """The parsed content of ``fleet.toml``."""
 
     fleet: str = ""
-    """The only fleet that the folder is for, "" for any."""
+    """The only fleet that the folder may be applied to, "" for any."""
     set: str = ""
-    """What its deployments are marked with, so that `--prune` knows them."""
+    """The set name that marks the folder's deployments, for `--prune`."""
     labels: Mapping[str, Mapping[str, str]] = field(default_factory=dict)
-    """Device → labels that it has to carry; others of it stay."""
+    """Device → labels that it must have; its other labels are kept."""
     voters: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
-    """Site → exactly the devices that vote there, sorted."""
+    """Site → the exact list of its voters, sorted."""
     images_from: str = ""
-    """The folder in which its images are tried first, seen from this one."""
+    """The staging folder whose images are promoted to this one; a relative path."""
 
 
 def parse(text: str, *, file: str = NAME) -> FleetFile:
-    """Return what the file says; raise `ManifestError` with its line."""
+    """Parse ``fleet.toml``; raise `ManifestError` with a line number."""
     place = Place(source=Source(text=text, file=file))
     root = Table(content=reading.load(place), place=place)
     root.allow(KEYS)
@@ -55,28 +58,28 @@ def parse(text: str, *, file: str = NAME) -> FleetFile:
 def _voters(content: dict[str, object], place: Place) -> tuple[str, ...]:
     table = Table(content=content, place=place)
     table.allow({"voters": ""})
-    found = table.items("voters", parts.name)
-    if not 0 < len(found) <= VOTERS_MAX:
-        problem = f"cannot have {len(found)} voters: name 1 to {VOTERS_MAX} devices"
+    names = table.items("voters", parts.name)
+    if not 0 < len(names) <= VOTERS_MAX:
+        problem = f"cannot have {len(names)} voters: list 1 to {VOTERS_MAX} devices"
         raise place.at("voters").error(problem)
-    return tuple(sorted(found))
+    return tuple(sorted(names))
 
 
 def _labels(content: dict[str, object], place: Place) -> dict[str, str]:
-    table, found = Table(content=content, place=place), {}
+    table, labels = Table(content=content, place=place), {}
     table.allow(NODE_KEYS)
     for key, value, at in table.pairs("labels"):
         text = f"{key}={converted(value, scalars.text, at)}"
         converted(text, parts.label, at)
         if key.startswith(FACT_PREFIX):
-            raise at.error(f"cannot set {key}: a device says that of itself")
-        found[key] = text.partition("=")[2]
-    return found
+            raise at.error(f"cannot set {key}: facts are reported by the device")
+        labels[key] = text.partition("=")[2]
+    return labels
 
 
-def refuse_other(found: FleetFile, fleet: str, *, file: str) -> None:
-    """Raise where the folder is another fleet's."""
-    if found.fleet not in {"", fleet}:
+def refuse_other(settings: FleetFile, fleet: str, *, file: str) -> None:
+    """Raise if the folder is meant for another fleet."""
+    if settings.fleet not in {"", fleet}:
         problem = f"cannot use this folder for fleet {fleet!r}: it is for"
-        advice = "choose that one with --context"
-        raise ManifestError(f"{problem} {found.fleet!r}; {advice}", file=file)
+        advice = "select that fleet with --context"
+        raise ManifestError(f"{problem} {settings.fleet!r}; {advice}", file=file)

@@ -1,4 +1,4 @@
-"""A folder as people keep it in git: manifests, and what they say of the fleet."""
+"""Reads a folder of manifests and Compose files, with its ``fleet.toml``."""
 
 import re
 import shlex
@@ -18,44 +18,43 @@ from edge.manifest import Manifest
 MANIFESTS_MAX = 1000
 WORKLOAD = re.compile(r"^[ \t\[]*workload\b", re.MULTILINE)
 SHOWN = 10
-"""Errors that are told at once."""
 
 
 class Folder(Struct, frozen=True, kw_only=True):
-    """What is in it."""
+    """The manifests and fleet settings in one folder."""
 
     manifests: tuple[Manifest, ...]
-    """By the names of their files."""
+    """Sorted by file name."""
     fleet: FleetFile
     path: str
     others: tuple[str, ...] = ()
-    """Names of its YAML files that are not Compose's."""
+    """The names of the YAML files that are not Compose files."""
 
 
 def read(path: Path) -> Folder:
-    """Return a folder as it is applied: with its pins, where it takes images over."""
-    found, file = as_written(path), path / pins.NAME
-    if not found.fleet.images_from:
-        return found
+    """Read a folder, and apply its ``images.lock`` if it sets ``images_from``."""
+    folder, file = as_written(path), path / pins.NAME
+    if not folder.fleet.images_from:
+        return folder
     text = (
         contexts.read(file, manifests.SIZE_MAX, ManifestError) if file.exists() else ""
     )
-    known = pins.parse(text, file=str(file))
+    digests = pins.parse(text, file=str(file))
     return replace(
-        found, manifests=tuple(pins.pinned(e, known) for e in found.manifests)
+        folder, manifests=tuple(pins.pinned(e, digests) for e in folder.manifests)
     )
 
 
 def refuse_alone(file: Path, fleet: str) -> None:
-    """Raise where deploying one file would get around what its folder says."""
+    """Raise if deploying one file would bypass its folder's ``fleet.toml``."""
     text = contexts.read(
         file.with_name(fleet_file.NAME), manifests.SIZE_MAX, ManifestError
     )
-    if WORKLOAD.search(text):  # a manifest that happens to be called so
+    if WORKLOAD.search(text):  # a manifest that happens to have that file name
         return
-    found = _fleet(file.parent)
-    fleet_file.refuse_other(found, fleet, file=str(file))
-    if found.images_from:
+    settings = _fleet(file.parent)
+    fleet_file.refuse_other(settings, fleet, file=str(file))
+    if settings.images_from:
         problem = "cannot deploy it alone: the images of its folder are pinned"
         raise ManifestError(
             f"{problem}; run `edgectl apply {shlex.quote(str(file.parent))}`",
@@ -64,64 +63,69 @@ def refuse_alone(file: Path, fleet: str) -> None:
 
 
 def as_written(path: Path) -> Folder:
-    """Return everything in a folder; raise `ManifestError` for all that is wrong."""
-    files = sorted(each for each in path.glob("[!.]*") if each.is_file())
-    own = [e for e in files if e.suffix == ".toml" and e.name != fleet_file.NAME]
-    composed, others = _sorted_yaml([e for e in files if e.suffix in manifests.YAML])
-    own = sorted([*own, *composed])
-    if len(own) > MANIFESTS_MAX:
-        problem = f"cannot read {len(own)} manifests: at most {MANIFESTS_MAX}"
+    """Read a folder without applying pins; raise one `ManifestError` for all errors."""
+    files = sorted(file for file in path.glob("[!.]*") if file.is_file())
+    paths = [e for e in files if e.suffix == ".toml" and e.name != fleet_file.NAME]
+    composed, others = _split_yaml([e for e in files if e.suffix in manifests.YAML])
+    paths = sorted([*paths, *composed])
+    if len(paths) > MANIFESTS_MAX:
+        problem = f"cannot read {len(paths)} manifests: at most {MANIFESTS_MAX}"
         raise ManifestError(f"{problem}; use several folders", file=str(path))
-    if not own:
+    if not paths:
         problem = "cannot use this folder: there is no manifest in it"
         raise ManifestError(
-            f"{problem} (*.toml or Compose's, not below it)", file=str(path)
+            f"{problem} (*.toml or Compose files; subfolders are not read)",
+            file=str(path),
         )
-    found: list[Manifest] = []
+    parsed: list[Manifest] = []
     failed: dict[Path, str] = {}
-    for each in own:
+    for file in paths:
         try:
-            found.append(manifests.read(each))
+            parsed.append(manifests.read(file))
         except ManifestError as error:
-            failed[each] = str(error)
-    # What a workload gets as a file is its program's, however it looks.
-    given = {path / e.source for m in found for w in m.workloads for e in w.files}
-    others += (each for each in composed if each in failed and each in given)
-    wrong = [why for each, why in failed.items() if each not in others]
-    wrong += _twice(found)
-    if wrong:
-        more = [f"and {len(wrong) - SHOWN} more"] if len(wrong) > SHOWN else []
-        raise ManifestError("\n".join([*wrong[:SHOWN], *more]))
+            failed[file] = str(error)
+    # A file that a workload mounts is data, even if it looks like a Compose file.
+    mounted = {path / e.source for m in parsed for w in m.workloads for e in w.files}
+    others += (file for file in composed if file in failed and file in mounted)
+    errors = [why for file, why in failed.items() if file not in others]
+    errors += _duplicate_names(parsed)
+    if errors:
+        more = [f"and {len(errors) - SHOWN} more"] if len(errors) > SHOWN else []
+        raise ManifestError("\n".join([*errors[:SHOWN], *more]))
     return Folder(
-        manifests=tuple(found),
+        manifests=tuple(parsed),
         fleet=_fleet(path),
         path=str(path),
-        others=tuple(each.name for each in others),
+        others=tuple(file.name for file in others),
     )
 
 
-def _sorted_yaml(files: list[Path]) -> tuple[list[Path], list[Path]]:
-    """Return the Compose files that are deployments, and what is other YAML."""
+def _split_yaml(files: list[Path]) -> tuple[list[Path], list[Path]]:
+    """Return the Compose files that are deployments, and the other YAML files."""
     if not files:
         return [], []
-    from edge.compose import kinds  # with a parser of YAML: 50 ms
+    from edge.compose import kinds  # imports the YAML parser: 50 ms
 
     texts = {
         each: contexts.read(each, manifests.SIZE_MAX, ManifestError)
         for each in files
-        if not each.stem.endswith(".override")  # Compose's own additions to another
+        if not each.stem.endswith(
+            ".override"
+        )  # Compose override files are not deployments
     }
-    own = {e.name: e for e, text in texts.items() if kinds.is_compose(text, e.name)}
+    compose = {e.name: e for e, text in texts.items() if kinds.is_compose(text, e.name)}
     composed = []
-    for name, each in own.items():
+    for name, each in compose.items():
         parts, has_more = kinds.included(texts[each], name)
-        twice = parts & own.keys() - {name}
-        if not twice:
+        repeated = parts & compose.keys() - {name}
+        if not repeated:
             composed.append(each)
-        elif has_more or twice != parts:  # else it only lists what runs anyway
-            problem = f"cannot include {min(twice)}, which is a deployment of its own"
-            raise ManifestError(f"{problem}: move it into a folder", file=str(each))
-    return composed, [each for each in texts if each.name not in own]
+        elif has_more or repeated != parts:  # else it just lists deployments
+            problem = (
+                f"cannot include {min(repeated)}, which is a deployment of its own"
+            )
+            raise ManifestError(f"{problem}: move it into a subfolder", file=str(each))
+    return composed, [each for each in texts if each.name not in compose]
 
 
 def _fleet(path: Path) -> FleetFile:
@@ -132,10 +136,11 @@ def _fleet(path: Path) -> FleetFile:
     return fleet_file.parse(text, file=str(file))
 
 
-def _twice(found: list[Manifest]) -> Iterator[str]:
-    """Yield manifests that are about one deployment."""
+def _duplicate_names(parsed: list[Manifest]) -> Iterator[str]:
+    """Yield an error for each manifest that repeats another's deployment name."""
     first: dict[str, str] = {}
-    for each in found:
-        if each.name in first:
-            yield f"{each.file}: {each.name!r} is in {first[each.name]} already"
-        first.setdefault(each.name, each.file)
+    for manifest in parsed:
+        if manifest.name in first:
+            other = first[manifest.name]
+            yield f"{manifest.file}: {manifest.name!r} is already defined in {other}"
+        first.setdefault(manifest.name, manifest.file)

@@ -1,7 +1,7 @@
-"""``images.lock`` beside manifests: the digest that each of their tags stands for.
+"""``images.lock``: the digest that each image tag of a folder is pinned to.
 
-`edgectl pin` writes it from what another folder has running. It is kept in git, so a
-promotion is a commit, and no later `apply` promotes by accident.
+`edgectl pin` writes it from what the staging folder runs. It is kept in git, so a
+promotion is a commit, and no later `apply` promotes an image by accident.
 """
 
 import dataclasses
@@ -21,30 +21,29 @@ Pins = Mapping[str, str]
 
 
 def parse(text: str, *, file: str = NAME) -> Pins:
-    """Return what the file says; raise `ManifestError` with its line."""
+    """Parse ``images.lock``; raise `ManifestError` with a line number."""
     place = Place(source=Source(text=text, file=file))
     root = Table(content=reading.load(place), place=place)
     root.allow({"images": ""})
-    found = {}
+    digests = {}
     for name, value, at in root.pairs("images", IMAGES_MAX):
-        whole = f"{name}@{converted(value, scalars.text, at)}"
-        found[name] = converted(whole, manifest.reference, at).digest
-    return found
+        reference = f"{name}@{converted(value, scalars.text, at)}"
+        digests[name] = converted(reference, manifest.reference, at).digest
+    return digests
 
 
 def text(pins: Pins) -> str:
-    """Return the file."""
     lines = (f"{toml.text(name)} = {toml.text(pins[name])}" for name in sorted(pins))
     return "\n".join(("# Written by `edgectl pin`.", "[images]", *lines, ""))
 
 
-def taken(wanted: Iterable[Manifest], tried: Iterable[Deployment]) -> Pins:
-    """Return the digests that deployments have for the tags of manifests."""
+def taken(wanted: Iterable[Manifest], staged: Iterable[Deployment]) -> Pins:
+    """Return the digests that ``staged`` deployments run for the manifests' tags."""
     known: dict[str, set[str]] = {}
-    workloads = (each for one in tried for each in one.workloads)
+    workloads = (each for deployment in staged for each in deployment.workloads)
     for image in (image for each in workloads for image in each.images):
         known.setdefault(f"{image.reference}:{image.tag}", set()).add(image.digest)
-    found = {}
+    digests_by_tag = {}
     for written in wanted:
         for name in filter(_tag, manifest.images(written)):
             digests = known.get(_tag(name), set())
@@ -52,14 +51,14 @@ def taken(wanted: Iterable[Manifest], tried: Iterable[Deployment]) -> Pins:
                 how = "runs it with several digests" if digests else "does not run it"
                 problem = f"cannot pin {name}: the folder of `images_from` {how}"
                 raise manifest.image_error(written, name, f"{problem}; apply it there")
-            (found[_tag(name)],) = digests
-    return found
+            (digests_by_tag[_tag(name)],) = digests
+    return digests_by_tag
 
 
 def pinned(written: Manifest, pins: Pins) -> Manifest:
-    """Return a manifest with a digest behind each tag; raise for one that has none."""
+    """Return the manifest with a digest added to each tag; raise if one is unpinned."""
 
-    def fixed(name: str) -> str:
+    def pin(name: str) -> str:
         if not name or not (tag := _tag(name)):
             return name
         if tag not in pins:
@@ -68,14 +67,14 @@ def pinned(written: Manifest, pins: Pins) -> Manifest:
         return f"{tag}@{pins[tag]}"
 
     drafts = (
-        dataclasses.replace(each, image=fixed(each.image), disk=fixed(each.disk))
+        dataclasses.replace(each, image=pin(each.image), disk=pin(each.disk))
         for each in written.workloads
     )
     return dataclasses.replace(written, workloads=tuple(drafts))
 
 
 def _tag(image: str) -> str:
-    """Return an image's name with its tag, "" where it says a digest itself."""
-    found = manifest.reference(image)
-    repository = access.repository(found.registry, found.repository)
-    return "" if found.digest else f"{found.registry}/{repository}:{found.tag}"
+    """Return ``registry/name:tag``, or "" if the reference already has a digest."""
+    parsed = manifest.reference(image)
+    repository = access.repository(parsed.registry, parsed.repository)
+    return "" if parsed.digest else f"{parsed.registry}/{repository}:{parsed.tag}"

@@ -1,7 +1,7 @@
-"""A signed deployment as the manifest that would have it signed again.
+"""Converts a signed deployment back into a manifest, for `edgectl show`.
 
-What runs is named by its digest, so the first `apply` of it changes nothing. Devices in
-the waves of a rollout are names by now; they are written as so many.
+Images are written with their digests, so applying the result changes nothing. Rollout
+waves hold device names after signing; they are written as counts.
 """
 
 from collections.abc import Iterable, Mapping
@@ -19,122 +19,130 @@ from edge.rollout import strategies
 from edge.rollout.shapes import WHOLE, Rollout, Wave
 
 HEAD = ("image", "disk", "qemu", "replicas", "every", "failover")
-"""What stands first; the rest follows in the order of the reference."""
+"""Keys that are written first; the rest follow in the order of the reference."""
 
 
 class Written(Struct, frozen=True, kw_only=True):
-    """A manifest, and what has to lie beside it."""
+    """A manifest's text and the files that belong next to it."""
 
     text: str
     files: Mapping[str, str]
     """Name → content."""
 
 
-def manifest(found: Deployment) -> Written:
-    """Return the manifest of a deployment."""
-    lines, files = [f"name = {toml.text(found.name)}"], dict[str, str]()
-    if found.together:
+def manifest(deployment: Deployment) -> Written:
+    """Return a manifest that would produce this deployment."""
+    lines, files = [f"name = {toml.text(deployment.name)}"], dict[str, str]()
+    if deployment.together:
         lines.append("together = true")
-    for each in found.workloads:
-        names = _names(found.name, each)
-        files |= {names[target]: text for target, text in each.files.items()}
-        lines += ["", f"[workload.{each.name}]", *toml.lines(_workload(each, names))]
-    if found.rollout is not None:
-        lines += ["", "[rollout]", *toml.lines(_rollout(found.rollout))]
+    for workload in deployment.workloads:
+        names = _file_names(deployment.name, workload)
+        files |= {names[target]: text for target, text in workload.files.items()}
+        lines += [
+            "",
+            f"[workload.{workload.name}]",
+            *toml.lines(_workload(workload, names)),
+        ]
+    if deployment.rollout is not None:
+        lines += ["", "[rollout]", *toml.lines(_rollout(deployment.rollout))]
     return Written(text="\n".join([*lines, ""]), files=files)
 
 
-def _names(deployment: str, workload: Workload) -> dict[str, str]:
-    """Return a name beside the manifest for each file of a workload."""
-    found: dict[str, str] = {}
+def _file_names(deployment: str, workload: Workload) -> dict[str, str]:
+    """Return a unique local file name for each of a workload's files."""
+    names: dict[str, str] = {}
     for target in sorted(workload.files):
         name = f"{deployment}-{workload.name}-{target.rpartition('/')[2]}"
-        while name in found.values():
+        while name in names.values():
             name = f"more-{name}"
-        found[target] = name
-    return found
+        names[target] = name
+    return names
 
 
-def _workload(found: Workload, names: Mapping[str, str]) -> dict[str, Any]:
-    said: dict[str, Any] = {"failover": found.failover} | msgspec.to_builtins(found)
+def _workload(workload: Workload, names: Mapping[str, str]) -> dict[str, Any]:
+    table: dict[str, Any] = {"failover": workload.failover} | msgspec.to_builtins(
+        workload
+    )
     for name in ("name", "values"):
-        said.pop(name, None)
-    said["image"] = _image(found.image)
-    if found.disk:
-        said["disk"], said["qemu"] = _image(found.disk), said.pop("image")
-        said.pop("security", None)
-        said["stop_after"] = found.stop_after  # a container's defaults are not its own
-        if found.health:
-            said["health"]["start_period"] = found.health.start_period
-    if found.run:
-        said["run"].pop("http_private", None)
-    published = dict.fromkeys((*found.ports, *ports.of_function(found)))
-    if found.every:
-        said.pop("replicas", None)
-        if slot_kinds.is_bound(found):
-            said.pop("failover", None)
-    elif found.scale:
-        limits = {"min": found.replicas, "max": said.pop("scale")["max"]}
-        said["replicas"] = limits | {"cpu": f"{found.scale.cpu}%"}
+        table.pop(name, None)
+    table["image"] = _image(workload.image)
+    if workload.disk:
+        table["disk"], table["qemu"] = _image(workload.disk), table.pop("image")
+        table.pop("security", None)
+        table["stop_after"] = (
+            workload.stop_after
+        )  # a VM's default differs from a container's
+        if workload.health:
+            table["health"]["start_period"] = workload.health.start_period
+    if workload.run:
+        table["run"].pop("http_private", None)
+    published = dict.fromkeys((*workload.ports, *ports.of_function(workload)))
+    if workload.every:
+        table.pop("replicas", None)
+        if slot_kinds.is_bound(workload):
+            table.pop("failover", None)
+    elif workload.scale:
+        limits = {"min": workload.replicas, "max": table.pop("scale")["max"]}
+        table["replicas"] = limits | {"cpu": f"{workload.scale.cpu}%"}
     else:
-        said["replicas"] = found.replicas
-    spelled: dict[str, Any] = {
+        table["replicas"] = workload.replicas
+    formatted: dict[str, Any] = {
         "ports": [_port(each) for each in published],
-        "volumes": [difference.volume(each) for each in found.volumes],
-        "tmpfs": [_tmpfs(each) for each in found.tmpfs],
-        "serves": [difference.serve(each) for each in found.serves],
+        "volumes": [difference.volume(each) for each in workload.volumes],
+        "tmpfs": [_tmpfs(each) for each in workload.tmpfs],
+        "serves": [difference.serve(each) for each in workload.serves],
         "files": dict(names),
-        "env": found.env if found.values else _escaped(found.env),
+        "env": workload.env if workload.values else _escaped(workload.env),
     }
-    said |= {key: value for key, value in spelled.items() if value}
-    return {key: said[key] for key in (*HEAD, *said) if key in said}
+    table |= {key: value for key, value in formatted.items() if value}
+    return {key: table[key] for key in (*HEAD, *table) if key in table}
 
 
 def _escaped(texts: Mapping[str, str]) -> dict[str, str]:
-    """Return texts of a release that knew no labels in them."""
+    """Escape ``@{`` in values signed by a release without label placeholders."""
     return {name: text.replace("@{", "@@{") for name, text in texts.items()}
 
 
-def _image(found: Image) -> str:
-    tag = f":{found.tag}" if found.tag else ""
-    return f"{found.reference}{tag}@{found.digest}"
+def _image(image: Image) -> str:
+    tag = f":{image.tag}" if image.tag else ""
+    return f"{image.reference}{tag}@{image.digest}"
 
 
-def _port(found: Port) -> str:
-    address = f"[{found.address}]" if ":" in found.address else found.address
-    return difference.port(msgspec.structs.replace(found, address=address))
+def _port(port: Port) -> str:
+    address = f"[{port.address}]" if ":" in port.address else port.address
+    return difference.port(msgspec.structs.replace(port, address=address))
 
 
-def _tmpfs(found: Tmpfs) -> str:
-    size = [f"size={_size(found.size)}"] if found.size else []
-    mode = [f"mode={found.mode:o}"] if found.mode else []
-    options = ",".join([*size, *mode, *(["exec"] if found.exec else [])])
-    return f"{found.target}:{options}" if options else found.target
+def _tmpfs(mount: Tmpfs) -> str:
+    size = [f"size={_size(mount.size)}"] if mount.size else []
+    mode = [f"mode={mount.mode:o}"] if mount.mode else []
+    options = ",".join([*size, *mode, *(["exec"] if mount.exec else [])])
+    return f"{mount.target}:{options}" if options else mount.target
 
 
 def _size(count: int) -> str:
-    """Return bytes as a manifest has them, to the last one."""
+    """Format a byte count in manifest syntax, without rounding."""
     if count % MIB == 0:
         return f"{count // MIB}MiB"
     return f"{count // 1000}.{count % 1000:03}KB"
 
 
-def _rollout(found: Rollout) -> dict[str, Any]:
-    said: dict[str, Any] = msgspec.to_builtins(found)
-    limit = found.max_unavailable
-    if not strategies.of(found.strategy).is_limited:
+def _rollout(rollout: Rollout) -> dict[str, Any]:
+    table: dict[str, Any] = msgspec.to_builtins(rollout)
+    limit = rollout.max_unavailable
+    if not strategies.of(rollout.strategy).is_limited:
         for name in ("max_unavailable", "group_by", "waves"):
-            said.pop(name, None)
-        return said
-    if "max_unavailable" in said:
-        said["max_unavailable"] = (
+            table.pop(name, None)
+        return table
+    if "max_unavailable" in table:
+        table["max_unavailable"] = (
             difference.limit(limit) if limit.share else limit.count
         )
-    return said | {"waves": [*_waves(found.waves)]}
+    return table | {"waves": [*_waves(rollout.waves)]}
 
 
 def _waves(waves: Iterable[Wave]) -> Iterable[str]:
     count = 0
-    for each in waves:
-        count += len(each.nodes)
-        yield f"{each.share * 100 / WHOLE:g}%" if each.share else str(count)
+    for wave in waves:
+        count += len(wave.nodes)
+        yield f"{wave.share * 100 / WHOLE:g}%" if wave.share else str(count)

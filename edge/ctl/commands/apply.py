@@ -1,4 +1,4 @@
-"""`edgectl apply`, `pin` and `show`: folders of manifests, to and from the fleet."""
+"""`edgectl apply`, `pin` and `show`: apply, pin and export folders of manifests."""
 
 import shlex
 from pathlib import Path
@@ -20,11 +20,15 @@ from edge.errors import ConfigError
 
 @click.command()
 @click.argument("folder", type=click.Path(path_type=Path, exists=True, file_okay=False))
-@click.option("--prune", is_flag=True, help="End what the folder has no more.")
-@click.option("--adopt", is_flag=True, help="Also change what is of another set.")
+@click.option("--prune", is_flag=True, help="Delete deployments not in FOLDER.")
+@click.option("--adopt", is_flag=True, help="Take over another set's deployments.")
 @click.option("--timeout", type=DURATION, help="How long to watch each deployment.")
-@click.option("--yes", is_flag=True, help="Do not ask.")
-@click.option("--allow-unplaced", is_flag=True, help="Be content with what has room.")
+@click.option("--yes", is_flag=True, help="Do not ask for confirmation.")
+@click.option(
+    "--allow-unplaced",
+    is_flag=True,
+    help="Succeed even if some replicas cannot be scheduled.",
+)
 @EXIT_CODE
 @shared
 def apply(  # noqa: PLR0913 - its options
@@ -38,28 +42,30 @@ def apply(  # noqa: PLR0913 - its options
     allow_unplaced: bool,
     is_test: bool,
 ) -> None:
-    """Sign every manifest of FOLDER that says something new, and watch them.
+    """Deploy every changed manifest in FOLDER, and watch the rollouts.
 
-    All files are checked before the first is signed. fleet.toml among them gives
-    devices their labels and sites their voters. With --prune, deployments that an
-    earlier apply of the same set signed end when the folder has them no more.
+    All files are validated before anything is signed. A fleet.toml in FOLDER sets
+    device labels and site voters. With --prune, deployments of the same set that are no
+    longer in FOLDER are deleted.
     """
-    found = read(folder)
+    manifest_folder = read(folder)
     with tested(is_test=is_test), open_fleet(chosen.context) as opened:
         opened.ask_ahead(*paths.planning(opened.trust.version))
-        change = applying.compare(opened, found, is_pruned=prune, is_yes=yes)
+        change = applying.compare(opened, manifest_folder, is_pruned=prune, is_yes=yes)
         terminal.tell_lines(applying.table(change))
         fleet = opened.context.fleet
-        if not adopt and (why := applying.foreign(change, found)):
+        if not adopt and (why := applying.foreign(change, manifest_folder)):
             raise ConfigError(f"cannot apply {folder} to fleet {fleet!r}: {why}")
-        for each in change.new:
-            delivery.refuse_hopeless(each, allow_unplaced=allow_unplaced)
-            advice = "choose with `require` under x-edge"
-            delivery.refuse_unchosen(each, is_yes=yes, advice=advice)
-            if warning := data_warnings.replaced_project(each.before, each.deployment):
+        for draft in change.new:
+            delivery.refuse_hopeless(draft, allow_unplaced=allow_unplaced)
+            advice = "choose a device with `require` under x-edge"
+            delivery.refuse_unchosen(draft, is_yes=yes, advice=advice)
+            if warning := data_warnings.replaced_project(
+                draft.before, draft.deployment
+            ):
                 terminal.tell(warning)
-            for warning in each.plan.warnings:
-                terminal.tell(f"warning: {each.plan.name}: {warning}")
+            for warning in draft.plan.warnings:
+                terminal.tell(f"warning: {draft.plan.name}: {warning}")
         for warning in evictions.by_labels(opened, change.nodes):
             terminal.tell(f"warning: {warning}")
         applying.confirm(change, fleet, is_yes=yes)
@@ -72,16 +78,17 @@ def apply(  # noqa: PLR0913 - its options
 @click.argument("folder", type=click.Path(path_type=Path, exists=True, file_okay=False))
 @shared
 def pin(chosen: Chosen, folder: Path) -> None:
-    """Write the digests that work in staging to images.lock in FOLDER.
+    """Pin FOLDER's images to the digests that are healthy in staging.
 
-    Staging is the folder that images_from names in fleet.toml, and --context is its
-    fleet. Nothing is signed: `edgectl apply FOLDER` does that.
+    The digests are written to images.lock. Staging is the folder that images_from names
+    in fleet.toml, and --context selects its fleet. Nothing is deployed until you run
+    `edgectl apply FOLDER`.
     """
     with open_fleet(chosen.context) as opened:
-        found = promoting.pin(opened, folder)
-    listed = tables.table(("IMAGE", "DIGEST"), sorted(found.items()))
-    terminal.show(chosen.data(found) if chosen.is_json else listed)
-    terminal.tell(f"`edgectl apply {shlex.quote(str(folder))}` runs these")
+        digests = promoting.pin(opened, folder)
+    listed = tables.table(("IMAGE", "DIGEST"), sorted(digests.items()))
+    terminal.show(chosen.data(digests) if chosen.is_json else listed)
+    terminal.tell(f"to deploy these, run `edgectl apply {shlex.quote(str(folder))}`")
 
 
 @click.command("show")
@@ -89,26 +96,26 @@ def pin(chosen: Chosen, folder: Path) -> None:
 @click.option(
     "--into",
     type=click.Path(path_type=Path, file_okay=False),
-    help="Write it and its files into a folder.",
+    help="Write the manifest and its files to this folder.",
 )
 @shared
 def show(chosen: Chosen, name: str, into: Path | None) -> None:
-    """Print the manifest of deployment NAME as it is signed now."""
+    """Print the current manifest of deployment NAME."""
     with open_fleet(chosen.context) as opened:
         opened.sync_trust()
         opened.fetch("deployment/")
         opened.warn()
-        found = opened.ledger.deployments.get(name)
-    if found is None:
+        deployment = opened.ledger.deployments.get(name)
+    if deployment is None:
         problem = f"cannot show {name!r}: there is no such deployment"
         raise not_found(f"{problem}; see `edgectl get deployments`")
-    made = written.manifest(found)
+    exported = written.manifest(deployment)
     if into is None:
-        terminal.show(made.text.rstrip())
-        for each in made.files:
-            terminal.tell(f"with --into FOLDER it comes with {each}")
+        terminal.show(exported.text.rstrip())
+        for file_name in exported.files:
+            terminal.tell(f"note: use --into FOLDER to also get the file {file_name}")
         return
     into.mkdir(parents=True, exist_ok=True)
-    for file, text in {f"{name}.toml": made.text, **made.files}.items():
+    for file, text in {f"{name}.toml": exported.text, **exported.files}.items():
         files.create(into / file, text.encode())
         terminal.tell(f"{into / file}")

@@ -24,10 +24,13 @@ labels = { table = "12" }
     ("text", "said"),
     [
         ("flet = 1", "did you mean fleet?"),
-        ("[node.n1]\nsite = 'a'", "comes with its token"),
+        ("[node.n1]\nsite = 'a'", "set by its join token"),
         ("[node.n1]\nlabels = { a = 1 }", "node.n1.labels.a"),
-        ("[node.n1]\nlabels = { 'fact.arch' = 'x' }", "a device says that of itself"),
-        ("[site.a]\nvoters = []", "name 1 to 15"),
+        (
+            "[node.n1]\nlabels = { 'fact.arch' = 'x' }",
+            "facts are reported by the device",
+        ),
+        ("[site.a]\nvoters = []", "list 1 to 15"),
         ("[site.a]\nvoters = ['n1', 'n1']", "twice"),
         ("[site.a]\nvoter = ['n1']", "did you mean voters?"),
         ("[node]\nn1 = 3", "write a table"),
