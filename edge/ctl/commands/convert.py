@@ -1,4 +1,4 @@
-"""`edgectl convert`: the manifest for a Compose file, to keep and to change."""
+"""`edgectl convert`: converts a Compose file into a manifest."""
 
 import shlex
 from pathlib import Path
@@ -16,22 +16,22 @@ from edge.ctl.output import terminal, toml
 @picked
 @shared
 def convert(chosen: Chosen, *, file: Path, picked: Picked) -> None:
-    """Print the manifest for the Compose file FILE.
+    """Convert the Compose file FILE and print the manifest.
 
-    What is left out of it, and what is otherwise than before, is said on stderr. No
-    fleet is needed.
+    Ignored keys and differences in behaviour are reported on stderr. No fleet is
+    needed.
     """
-    found = manifests.converted(file, picked)
+    result = manifests.converted(file, picked)
     if chosen.is_json:
-        terminal.show(chosen.data(found.content))
+        terminal.show(chosen.data(result.content))
     else:
-        terminal.show(toml.manifest(found.content).rstrip())
-    for each in found.remarks:
-        terminal.tell(each)
-    for one in {each.name: each for each in found.secrets}.values():
-        secret = f"{found.content['name']}/{one.name}"
-        source = shlex.quote(str(one.file or "-"))
-        said = f"edgectl secret set {secret} --from-file {source}"
-        terminal.tell(f"set the secret {secret}, which the manifest names: {said}")
-    for name in found.files:
-        terminal.tell(f"put the text of the config {name} into the file {name}")
+        terminal.show(toml.manifest(result.content).rstrip())
+    for notice in result.remarks:
+        terminal.tell(notice)
+    for entry in {notice.name: notice for notice in result.secrets}.values():
+        secret = f"{result.content['name']}/{entry.name}"
+        source = shlex.quote(str(entry.file or "-"))
+        command = f"edgectl secret set {secret} --from-file {source}"
+        terminal.tell(f"the manifest needs the secret {secret}; run: {command}")
+    for name in result.files:
+        terminal.tell(f"save the content of config {name} as the file {name}")

@@ -1,7 +1,7 @@
-"""`edgectl deploy` and `delete`: from a manifest to replicas that run.
+"""`edgectl deploy` and `edgectl delete`.
 
-What a step needs is imported when it begins: the sooner the hub has the deployment, the
-sooner it runs.
+Each step imports its modules when it starts, so that the deployment reaches the hub as
+early as possible.
 """
 
 import sys
@@ -21,9 +21,17 @@ if TYPE_CHECKING:
 
 @click.command()
 @click.argument("file", type=click.Path(path_type=Path))
-@click.option("--timeout", type=DURATION, help="How long to watch; 120s, or a rollout.")
-@click.option("--yes", is_flag=True, help="Do not ask.")
-@click.option("--allow-unplaced", is_flag=True, help="Be content with what has room.")
+@click.option(
+    "--timeout",
+    type=DURATION,
+    help="How long to watch (default: 120s, or the whole rollout).",
+)
+@click.option("--yes", is_flag=True, help="Do not ask for confirmation.")
+@click.option(
+    "--allow-unplaced",
+    is_flag=True,
+    help="Succeed even if some replicas cannot be scheduled.",
+)
 @picked
 @shared
 def deploy(  # noqa: PLR0913 - its options
@@ -35,14 +43,14 @@ def deploy(  # noqa: PLR0913 - its options
     yes: bool,
     allow_unplaced: bool,
 ) -> None:
-    """Sign FILE, hand it in, and watch until every replica works.
+    """Deploy FILE, and watch until every replica is healthy.
 
     FILE is a manifest or a Compose file.
 
-    Ends with 0 when all are healthy, or the new set of a blue-green rollout waits for
-    its promote; 6 when one failed or found no place, or the rollout was taken back or
-    stands still, 7 when the time is up (it goes on), 8 when someone else deployed
-    meanwhile.
+    Exit codes: 0 if all replicas are healthy, or a blue-green rollout is ready to
+    promote; 6 if a replica failed or cannot be scheduled, or the rollout was rolled
+    back or paused; 7 on timeout (the rollout continues); 8 if someone else deployed in
+    the meantime.
     """
     begun = early.begin_deploy(chosen.context)
     from edge.ctl.fleet.fleet import open_fleet
@@ -56,33 +64,39 @@ def deploy(  # noqa: PLR0913 - its options
 
             folder.refuse_alone(file, opened.context.fleet)
         draft = manifests.drafted(opened, file, picked, is_dry=False, is_yes=yes)
-        for each in draft.plan.secrets:
-            terminal.tell(f"  {each}")
+        for note in draft.plan.secrets:
+            terminal.tell(note)
         delivery.refuse_hopeless(draft, allow_unplaced=allow_unplaced)
-        delivery.refuse_unchosen(draft, is_yes=yes, advice="choose with --on NODE")
+        delivery.refuse_unchosen(draft, is_yes=yes, advice="choose one with --on NODE")
         delivery.confirm(draft, is_yes=yes)
         delivery.hand_in(opened, draft)
-        made = draft.deployment
+        deployment = draft.deployment
         from edge.ctl.deploy import watch
 
-        status = watch.until_there(opened, made, timeout, allow_unplaced=allow_unplaced)
+        status = watch.until_there(
+            opened, deployment, timeout, allow_unplaced=allow_unplaced
+        )
     if chosen.is_json:
         from edge.ctl.output import tables
 
         rows = [tables.replica(row) for row in status.replicas]
-        shown = {"name": made.name, "version": made.version, "replicas": rows}
-        terminal.show(chosen.data(shown))
+        result = {
+            "name": deployment.name,
+            "version": deployment.version,
+            "replicas": rows,
+        }
+        terminal.show(chosen.data(result))
 
 
 @click.command()
 @click.argument("name", shell_complete=DEPLOYMENTS)
 @click.option("--timeout", type=DURATION, default=120.0, help="How long to watch.")
-@click.option("--yes", is_flag=True, help="Do not ask.")
+@click.option("--yes", is_flag=True, help="Do not ask for confirmation.")
 @shared
 def delete(chosen: Chosen, name: str, *, timeout: float, yes: bool) -> None:
-    """End deployment NAME, and watch until none of it is left.
+    """Delete deployment NAME, and watch until all its replicas are gone.
 
-    A person at a terminal is told what that means, and asked.
+    On a terminal, it shows the effects and asks for confirmation first.
     """
     from edge.ctl.deploy import calls, watch
     from edge.ctl.fleet.fleet import open_fleet
@@ -98,12 +112,12 @@ def delete(chosen: Chosen, name: str, *, timeout: float, yes: bool) -> None:
         if before is None:
             problem = f"cannot delete {name!r}: there is no such deployment"
             raise not_found(f"{problem}; see `edgectl get deployments`")
-        ends = draining.ending(before, opened.hub.replicas(name))
-        for each in (*ends, *calls.ending(deployments, name)):
-            terminal.tell(f"  {each}")
+        effects = draining.ending(before, opened.hub.replicas(name))
+        for line in (*effects, *calls.ending(deployments, name)):
+            terminal.tell(f"  {line}")
         if not yes and sys.stdin.isatty():
             click.confirm(f"Delete {name}?", abort=True, err=True)
-        end = opened.end_of(name)
-        opened.submit(end)
-        watch.until_gone(opened.hub, name, end.version, timeout)
-    terminal.tell(f"{name} is gone")
+        tombstone = opened.end_of(name)
+        opened.submit(tombstone)
+        watch.until_gone(opened.hub, name, tombstone.version, timeout)
+    terminal.tell(f"{name}: deleted")

@@ -1,4 +1,4 @@
-"""`edgectl plan` and `diff`: what a manifest would change, before anyone signs it."""
+"""`edgectl plan` and `edgectl diff`: preview a deploy without signing anything."""
 
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
@@ -20,13 +20,13 @@ if TYPE_CHECKING:
     from edge.ctl.deploy.plan import Plan
 
 CHANGES = 2
-"""What ``--exit-code`` ends with where a deploy would sign something."""
+"""The exit code with ``--exit-code`` when a deploy would change something."""
 FILE = click.argument("file", type=click.Path(path_type=Path))
 EXIT_CODE = click.option(
     "--exit-code",
     "is_test",
     is_flag=True,
-    help="End with 0 for no changes, 2 for changes, 1 for an error.",
+    help="Exit with 0 for no changes, 2 for changes, 1 for an error.",
 )
 
 
@@ -36,14 +36,15 @@ EXIT_CODE = click.option(
 @picked
 @shared
 def plan(chosen: Chosen, file: Path, *, picked: Picked, is_test: bool) -> None:
-    """Show what deploying FILE would change, and what stands in the way.
+    """Show what deploying FILE would change, and any problems.
 
-    A folder shows it for each manifest in it, as `edgectl apply` would sign them.
+    If FILE is a folder, show the plan for each manifest that `edgectl apply` would
+    deploy.
     """
     with tested(is_test=is_test), open_fleet(chosen.context) as opened:
         from edge.ctl.deploy import data_warnings, manifests, plan_text
 
-        drafts, settings = _drafted(opened, file, picked)
+        drafts, settings = _plan_drafts(opened, file, picked)
         plans = [manifests.priced(opened, each) for each in drafts]
     as_data, as_text = plan_text.plan_json, plan_text.plan
     _show(chosen, file, [as_data(e) if chosen.is_json else as_text(e) for e in plans])
@@ -59,28 +60,28 @@ def plan(chosen: Chosen, file: Path, *, picked: Picked, is_test: bool) -> None:
 @picked
 @shared
 def diff(chosen: Chosen, file: Path, *, picked: Picked, is_test: bool) -> None:
-    """Show in what FILE, or a folder, differs from what is signed now, by fields."""
+    """Show the fields in which FILE, or a folder, differs from what is deployed."""
     with tested(is_test=is_test), open_fleet(chosen.context) as opened:
         from edge.ctl.deploy import plan_text
 
-        drafts, settings = _drafted(opened, file, picked)
+        drafts, settings = _plan_drafts(opened, file, picked)
         plans = [each.plan for each in drafts]
     as_data, as_text = plan_text.diff_json, plan_text.diff
     _show(chosen, file, [as_data(e) if chosen.is_json else as_text(e) for e in plans])
     _finish(chosen, plans, settings, is_test=is_test)
 
 
-def _drafted(
+def _plan_drafts(
     opened: Fleet, file: Path, picked: Picked
 ) -> "tuple[Sequence[Draft], Sequence[str]]":
-    """Return what a manifest or folder would have signed: drafts, and other changes."""
+    """Return the drafts for a manifest or folder, and its other changes as text."""
     opened.ask_ahead(*paths.planning(opened.trust.version))
     if file.is_dir():
         from edge.ctl.apply import applying, folder
 
-        written = folder.read(file)
-        change = applying.compare(opened, written, is_dry=True)
-        if why := applying.foreign(change, written):
+        manifest_folder = folder.read(file)
+        change = applying.compare(opened, manifest_folder, is_dry=True)
+        if why := applying.foreign(change, manifest_folder):
             terminal.tell(why)
         rows = applying.settings(change)
         settings = [f"{name}: {what} {how}" for name, what, how in rows]
@@ -98,10 +99,10 @@ def _secret_changes(drafts: "Sequence[Draft]") -> list[str]:
 def _finish(
     chosen: Chosen, plans: "Sequence[Plan]", settings: Sequence[str], *, is_test: bool
 ) -> None:
-    """Say what changes beside deployments, and end as a script asked for."""
-    say = terminal.tell if chosen.is_json else terminal.show
-    for each in settings:
-        say(each)
+    """Print the changes outside deployments, then apply ``--exit-code``."""
+    emit = terminal.tell if chosen.is_json else terminal.show
+    for line in settings:
+        emit(line)
     ended(is_test=is_test, is_changed=bool(settings) or any(map(_is_changed, plans)))
 
 
@@ -109,17 +110,17 @@ def _is_changed(plan: "Plan") -> bool:
     return plan.is_new_version or bool(plan.voters)
 
 
-def _show(chosen: Chosen, file: Path, said: Sequence[object]) -> None:
-    """Show the answer for a manifest, or those of a folder one after another."""
+def _show(chosen: Chosen, file: Path, results: Sequence[object]) -> None:
+    """Print the result for one manifest, or the results for a folder."""
     if chosen.is_json:
-        terminal.show(chosen.data(said if file.is_dir() else said[0]))
+        terminal.show(chosen.data(results if file.is_dir() else results[0]))
     else:
-        terminal.show("\n".join(map(str, said)))
+        terminal.show("\n".join(map(str, results)))
 
 
 @contextmanager
 def tested(*, is_test: bool) -> Iterator[None]:
-    """Have every error end with 1, so that 2 means changes and nothing else."""
+    """With ``--exit-code``, make every error exit with 1, so 2 only means changes."""
     try:
         yield
     except EdgeError as error:
@@ -129,6 +130,6 @@ def tested(*, is_test: bool) -> Iterator[None]:
 
 
 def ended(*, is_test: bool, is_changed: bool) -> None:
-    """End with `CHANGES` where a script asked whether there are any."""
+    """With ``--exit-code``, exit with `EXIT_HAS_CHANGES` if there are changes."""
     if is_test and is_changed:
         click.get_current_context().exit(CHANGES)

@@ -1,1 +1,1 @@
-"""Open this to change what a deploy plans, shows, signs and watches."""
+"""The steps of `edgectl deploy`: load, plan, confirm, sign, submit and watch."""

@@ -1,7 +1,7 @@
-"""Who may call whom once a deployment is signed, and what that opens and closes.
+"""Network policy in a plan: which service calls a deploy allows or blocks.
 
-Only what concerns the deployment is told: its own services, and those of others that
-it calls.
+Only calls that involve the deployment are listed: those to its services, and those that
+it makes to other deployments.
 """
 
 from collections.abc import Iterator, Mapping
@@ -19,9 +19,8 @@ from edge.placement import ports as published
 from edge.services import policy, reasons
 
 Fleet = Mapping[str, Deployment]
-"""Deployments by name."""
 ALL = "*"
-"""``shop/*``: every workload of a deployment calls what is served in it."""
+"""As in ``shop/*``: all workloads of a deployment may call its own services."""
 WORDS: Mapping[Kind, str] = {
     "unchanged": "calls: {who} may call {service} on {ports}",
     "new": "opens: {who} may call {service} on {ports}",
@@ -30,21 +29,21 @@ WORDS: Mapping[Kind, str] = {
 
 
 def told(plan: Plan, before: Fleet, deployment: Deployment) -> Plan:
-    """Return the plan with who may call whom, once the deployment is signed."""
+    """Return the plan with the calls that are allowed once the deployment is signed."""
     after = {**before, deployment.name: deployment}
     return msgspec.structs.replace(
         plan,
         calls=between(before, after, deployment.name),
         call_notes=(
             *notes(after, deployment.name),
-            *_functions(before.get(deployment.name), deployment),
+            *_function_notes(before.get(deployment.name), deployment),
         ),
     )
 
 
 def between(before: Fleet, after: Fleet, name: str) -> tuple[Call, ...]:
-    """Return who may call whom before and after a deploy of ``name``."""
-    old, new = _open(before, name), _open(after, name)
+    """Return the new, unchanged and removed calls for a deploy of ``name``."""
+    old, new = _allowed_calls(before, name), _allowed_calls(after, name)
     return tuple(
         Call(caller=caller, service=service, ports=ports, kind=kind)
         for caller, service in sorted(old.keys() | new.keys())
@@ -55,60 +54,62 @@ def between(before: Fleet, after: Fleet, name: str) -> tuple[Call, ...]:
 
 
 def sentences(calls: tuple[Call, ...], name: str) -> tuple[str, ...]:
-    """Return them for people, callers of one service together."""
-    found: dict[tuple[Kind, str, str], list[str]] = {}
-    for each in calls:
-        said = (each.kind, _short(each.service, name), few(each.ports))
-        found.setdefault(said, []).append(_short(each.caller, name))
+    """Format calls for the user, grouping the callers of each service."""
+    callers: dict[tuple[Kind, str, str], list[str]] = {}
+    for call in calls:
+        key = (call.kind, _short(call.service, name), few(call.ports))
+        callers.setdefault(key, []).append(_short(call.caller, name))
     return tuple(
-        WORDS[kind].format(who=few(who), service=service, ports=ports)
+        WORDS[kind].format(who=few(names), service=service, ports=ports)
         for kind in WORDS
-        for (its, service, ports), who in found.items()
-        if its == kind
+        for (call_kind, service, ports), names in callers.items()
+        if call_kind == kind
     )
 
 
 def notes(after: Fleet, name: str) -> tuple[str, ...]:
-    """Return what a reader of manifests might expect and will not get."""
+    """Return notes on declared calls that will be blocked or go elsewhere."""
     closed = (
         reasons.closed(after, caller, service)
-        for caller, service in sorted(_said(after))
+        for caller, service in sorted(_declared_calls(after))
         if name in {deployment_of(caller), deployment_of(service)}
     )
-    return (*filter(None, closed), *_longer(after, name))
+    return (*filter(None, closed), *_shadowed_names(after, name))
 
 
 def ending(before: Fleet, name: str) -> tuple[str, ...]:
-    """Return whose calls go nowhere once a deployment is deleted, a sentence each."""
+    """Return a line for each call that stops working if ``name`` is deleted."""
     after = {each: before[each] for each in before if each != name}
-    found = between(before, after, name)
-    lost = tuple(each for each in found if deployment_of(each.caller) != name)
+    changes = between(before, after, name)
+    lost = tuple(each for each in changes if deployment_of(each.caller) != name)
     return sentences(lost, "")
 
 
 def refuse_clash(before: Fleet, deployment: Deployment) -> None:
-    """Raise where a new service would have the address of another one."""
+    """Raise if a new service would get the same address as another one."""
     known = policy.clashes(before)
-    for each in policy.clashes({**before, deployment.name: deployment}):
-        if each not in known:
-            problem = f"cannot deploy {deployment.name}: {each}"
-            raise EdgeError(f"{problem}; give one of them another name")
+    for conflict in policy.clashes({**before, deployment.name: deployment}):
+        if conflict not in known:
+            problem = f"cannot deploy {deployment.name}: {conflict}"
+            raise EdgeError(f"{problem}; rename one of them")
 
 
-def _open(deployments: Fleet, name: str) -> dict[tuple[str, str], tuple[Serve, ...]]:
-    """Return caller and service → ports; that one may call itself is not worth it."""
-    found: dict[tuple[str, str], tuple[Serve, ...]] = {}
+def _allowed_calls(
+    deployments: Fleet, name: str
+) -> dict[tuple[str, str], tuple[Serve, ...]]:
+    """Return (caller, service) → ports, without a workload's calls to itself."""
+    allowed: dict[tuple[str, str], tuple[Serve, ...]] = {}
     for workload in deployments[name].workloads if name in deployments else ():
         own = f"{name}/{workload.name}"
-        for each in policy.reached(deployments, name, workload.name):
-            service = each.service
+        for target in policy.reached(deployments, name, workload.name):
+            service = target.service
             caller = f"{name}/{ALL}" if service.deployment == name else own
             if service.name != own:
-                found[caller, service.name] = service.serves
-        for of, other in policy.callers(deployments, name, workload.name):
-            if of != name:
-                found[f"{of}/{other}", own] = policy.serves(workload)
-    return found
+                allowed[caller, service.name] = service.serves
+        for owner, other in policy.callers(deployments, name, workload.name):
+            if owner != name:
+                allowed[f"{owner}/{other}", own] = policy.serves(workload)
+    return allowed
 
 
 def _compared(
@@ -124,51 +125,55 @@ def _compared(
             yield kind, tuple(difference.serve(each) for each in ports)
 
 
-def _functions(before: Deployment | None, after: Deployment) -> Iterator[str]:
-    """Yield for each function that POSTs start whether those of the LAN do."""
+def _function_notes(before: Deployment | None, after: Deployment) -> Iterator[str]:
+    """Yield whether each HTTP-triggered function is reachable from the LAN."""
     old = {e.name: published.of_function(e) for e in before.workloads} if before else {}
-    for each in after.workloads:
-        if each.run is None or not each.run.http:
+    for workload in after.workloads:
+        if workload.run is None or not workload.run.http:
             continue
-        if opened := published.of_function(each):
-            where = "a device of its site" if each.publish == "site" else "its device"
+        if opened := published.of_function(workload):
+            where = (
+                "a device of its site" if workload.publish == "site" else "its device"
+            )
             at = few(map(difference.host_port, opened))
-            who = f"whoever reaches port {at} of {where}"
-            yield f"{each.name} is open to the LAN: {who} can start it"
+            who = f"anyone who reaches port {at} of {where}"
+            yield f"{workload.name} is open to the LAN: {who} can start it"
             continue
-        was = old.get(each.name, ())
-        host = was[0].host if was else each.run.http
+        old_ports = old.get(workload.name, ())
+        host = old_ports[0].host if old_ports else workload.run.http
         host = host if host >= published.FUNCTIONS_FROM else published.FUNCTION_USUAL
-        state = "is no longer open" if was else "is closed"
-        line = f'ports = ["{host}:{each.run.http}"] to [workload.{each.name}]'
-        yield f"{each.name} {state} to the LAN: to open it, add {line}"
+        state = "is no longer open" if old_ports else "is closed"
+        line = f'ports = ["{host}:{workload.run.http}"] to [workload.{workload.name}]'
+        yield f"{workload.name} {state} to the LAN: to open it, add {line}"
 
 
-def _said(deployments: Fleet) -> set[tuple[str, str]]:
-    """Return each caller and service that a manifest names, on either side."""
-    found = set()
+def _declared_calls(deployments: Fleet) -> set[tuple[str, str]]:
+    """Return each (caller, service) pair that `calls` or `accepts` declares."""
+    pairs = set()
     for deployment in deployments.values():
         for workload in deployment.workloads:
             own = f"{deployment.name}/{workload.name}"
-            found |= {(own, service) for service in workload.calls}
-            found |= {(caller, own) for caller in workload.accepts}
-    return found
+            pairs |= {(own, service) for service in workload.calls}
+            pairs |= {(caller, own) for caller in workload.accepts}
+    return pairs
 
 
-def _longer(deployments: Fleet, name: str) -> Iterator[str]:
-    """Yield where a short name stands for something else."""
+def _shadowed_names(deployments: Fleet, name: str) -> Iterator[str]:
+    """Yield a note where a service's short name resolves to another service."""
     own = deployments[name].workloads
     for workload in own:
         short = policy.short_names(name, own, workload)
-        for each in policy.reached(deployments, name, workload.name):
-            meant = short[each.service.workload]
-            if meant != each.service.name:
-                who = f"{workload.name} calls {each.service.name} by {each.name}"
-                yield f"{who}: {each.service.workload} is {meant}"
+        for target in policy.reached(deployments, name, workload.name):
+            meant = short[target.service.workload]
+            if meant != target.service.name:
+                who = (
+                    f"{workload.name} must call {target.service.name} as {target.name}"
+                )
+                yield f"{who}: {target.service.workload} resolves to {meant}"
 
 
 def _short(full: str, name: str) -> str:
-    """Return a name as people of the deployment say it."""
+    """Return a workload's name, without the prefix of deployment ``name``."""
     deployment, _, workload = full.partition("/")
     if workload == ALL:
         return f"all of {deployment}"

@@ -1,7 +1,7 @@
-"""Host port conflicts: between the two sets of a blue-green rollout, and across a site.
+"""Host port conflicts: between blue and green replicas, and across a site.
 
-A workload that the new version leaves as it is has one container for both sets, and
-shares its port with nobody.
+A workload that the new revision does not change keeps one container for both revisions,
+so it causes no conflict.
 """
 
 from collections.abc import Iterable, Iterator, Mapping
@@ -15,23 +15,23 @@ from edge.rollout import replacement
 
 
 class Clash(NamedTuple):
-    """A host port that both sets publish."""
+    """A host port that both revisions of a blue-green rollout publish."""
 
     workload: str
-    """Of the new version."""
+    """The workload in the new revision."""
     problem: str
-    """A sentence, with what to do."""
+    """The error message, with advice."""
 
 
 def clash(old: Deployment, new: Deployment) -> Clash | None:
-    """Return the first host port that both sets would want."""
+    """Return the first host port that both revisions publish, if any."""
     before = {each.name: each for each in old.workloads}
     for workload in new.workloads:
-        was = before.get(workload.name)
-        if was is not None and replacement.is_kept(was, workload):
+        previous = before.get(workload.name)
+        if previous is not None and replacement.is_kept(previous, workload):
             continue
-        for mine, theirs, holder in _shared(workload, old.workloads):
-            return Clash(workload.name, _sentence(mine, theirs, holder, old.version))
+        for mine, theirs, holder in _conflicting_ports(workload, old.workloads):
+            return Clash(workload.name, _message(mine, theirs, holder, old.version))
     return None
 
 
@@ -43,9 +43,7 @@ class SiteClash(NamedTuple):
 
 
 def site_clashes(
-    deployments: Iterable[Deployment],
-    new: Deployment,
-    sites: Mapping[str, str],
+    deployments: Iterable[Deployment], new: Deployment, sites: Mapping[str, str]
 ) -> Iterator[SiteClash]:
     """Yield the site-wide ports of ``new`` that another workload has as well.
 
@@ -66,7 +64,7 @@ def site_clashes(
             return
         for other, holder, its_sites in published[index + 1 :]:
             common = own_sites & its_sites
-            for port, _, _ in _shared(workload, [holder]) if common else ():
+            for port, _, _ in _conflicting_ports(workload, [holder]) if common else ():
                 problem = (
                     f"{workload.name} and {other.name}/{holder.name} both publish "
                     f"{ports.spelled(port)} at site {min(common)}, and only one of "
@@ -75,7 +73,7 @@ def site_clashes(
                 yield SiteClash(other, problem)
 
 
-def _shared(
+def _conflicting_ports(
     workload: Workload, others: Iterable[Workload]
 ) -> Iterator[tuple[Port, Port, str]]:
     for other in others:
@@ -85,10 +83,10 @@ def _shared(
                     yield mine, theirs, other.name
 
 
-def _sentence(mine: Port, theirs: Port, holder: str, version: int) -> str:
-    held = f"{holder} of version {version} publishes {ports.spelled(theirs)} as well"
+def _message(mine: Port, theirs: Port, holder: str, version: int) -> str:
+    held = f"{holder} of revision {version} also publishes {ports.spelled(theirs)}"
     return (
-        f"cannot run beside version {version} on host port {ports.spelled(mine)}: "
-        f"{held}, and serves until the promote; publish another host port and let "
+        f"cannot run beside revision {version} on host port {ports.spelled(mine)}: "
+        f"{held}, and serves until promotion; publish another host port and let "
         'clients follow it, or write strategy = "canary"'
     )

@@ -1,10 +1,4 @@
-"""Warnings about data that a deploy would leave behind or expose.
-
-Detect a deploy that replaces an unrelated deployment of the same name.
-
-A ``compose.yaml`` without ``name`` is named after its folder, so ``wiki/docker`` and
-``photos/docker`` are one deployment: the second stops the first and gets its volumes.
-"""
+"""Warnings about data that a deploy would leave behind, expose or take over."""
 
 from collections.abc import Collection, Iterable, Iterator
 
@@ -19,29 +13,29 @@ from edge.names import NodeName, replica_of, workload_of
 from edge.placement import Held, locality, volumes
 
 
-def added_to(plan: Plan, ground: Ground, default_failover: Collection[str]) -> Plan:
-    """Return a plan with them; ``default_failover`` workloads do not set `failover`."""
+def added_to(plan: Plan, inputs: Ground, default_failover: Collection[str]) -> Plan:
+    """Add the warnings to a plan; ``default_failover`` workloads omit `failover`."""
     warnings = (
         *plan.warnings,
-        *_implicit_failover(ground, default_failover),
-        *_moved(ground, plan.changes),
-        *_removed(ground, plan.changes),
-        *_unmounted(ground),
-        *_nested(ground),
-        *_unsealed(ground),
-        *_split(ground.after, plan.changes),
+        *_implicit_failover(inputs, default_failover),
+        *_moved(inputs, plan.changes),
+        *_removed(inputs, plan.changes),
+        *_unmounted(inputs),
+        *_nested(inputs),
+        *_unsealed(inputs),
+        *_split(inputs.after, plan.changes),
     )
     return replace(plan, warnings=warnings)
 
 
-def _implicit_failover(ground: Ground, names: Collection[str]) -> Iterator[str]:
-    workloads = ground.after.workloads
+def _implicit_failover(inputs: Ground, names: Collection[str]) -> Iterator[str]:
+    workloads = inputs.after.workloads
     for workload in workloads:
         if workload.name not in names or workload.failover == "none":
             continue
         data = (
             *volumes.writable(workload),
-            *ground.image_volumes.get(workload.name, ()),
+            *inputs.image_volumes.get(workload.name, ()),
         )
         if data and not volumes.followed_services(workloads, workload):
             yield (
@@ -52,20 +46,20 @@ def _implicit_failover(ground: Ground, names: Collection[str]) -> Iterator[str]:
             )
 
 
-def _moved(ground: Ground, changes: Collection[Change]) -> Iterator[str]:
-    """Warn of replicas that are placed on a device other than that of their data."""
+def _moved(inputs: Ground, changes: Collection[Change]) -> Iterator[str]:
+    """Warn of replicas that are placed on a different device than their data."""
     placed = [change for change in changes if change.kind in {"new", "moved"}]
     if not placed:
         return
-    before = ground.before.workloads if ground.before else ()
+    before = inputs.before.workloads if inputs.before else ()
     current = {
         change.slot: Held(node=NodeName(change.before), workload=workload)
         for change in changes
         for workload in before
         if change.before and workload.name == change.workload
     }
-    workloads = {each.name: each for each in ground.after.workloads}
-    index = locality.VolumeIndex(ground.nodes, current, {ground.after.name: workloads})
+    workloads = {each.name: each for each in inputs.after.workloads}
+    index = locality.VolumeIndex(inputs.nodes, current, {inputs.after.name: workloads})
     for change in placed:
         workload = workloads[change.workload]
         if volumes.followed_services(workloads.values(), workload):
@@ -78,19 +72,19 @@ def _moved(ground: Ground, changes: Collection[Change]) -> Iterator[str]:
             )
 
 
-def _removed(ground: Ground, changes: Collection[Change]) -> Iterator[str]:
+def _removed(inputs: Ground, changes: Collection[Change]) -> Iterator[str]:
     """Warn of the image volumes of workloads that are renamed or removed."""
-    remaining = {each.name for each in ground.after.workloads}
-    mounted = {name for each in ground.after.workloads for name in volumes.named(each)}
+    remaining = {each.name for each in inputs.after.workloads}
+    mounted = {name for each in inputs.after.workloads for name in volumes.named(each)}
     gone = {
         change.slot: change.before
         for change in changes
         if change.before and change.workload not in remaining
     }
     has_new = any(change.kind == "new" for change in changes)
-    for node in ground.nodes.values() if gone or has_new else ():
+    for node in inputs.nodes.values() if gone or has_new else ():
         for volume in node.volumes or ():
-            is_own = volume.from_image and volume.deployment == ground.after.name
+            is_own = volume.from_image and volume.deployment == inputs.after.name
             is_lost = workload_of(volume.slot) not in remaining
             is_recent = volume.slot in gone or (
                 has_new and volume.slot in node.former_slots
@@ -103,8 +97,8 @@ def _removed(ground: Ground, changes: Collection[Change]) -> Iterator[str]:
                     f' volumes = ["{volume.volume}:PATH"]'
                 )
     for slot, name in gone.items():
-        node_view = ground.nodes.get(NodeName(name))
-        paths = ground.old_image_volumes.get(workload_of(slot), ())
+        node_view = inputs.nodes.get(NodeName(name))
+        paths = inputs.old_image_volumes.get(workload_of(slot), ())
         if paths and node_view is not None and node_view.volumes is None:
             yield (
                 f"{replica_of(slot)} no longer exists, and the older edge-node on"
@@ -112,11 +106,11 @@ def _removed(ground: Ground, changes: Collection[Change]) -> Iterator[str]:
             )
 
 
-def _unmounted(ground: Ground) -> Iterator[str]:
+def _unmounted(inputs: Ground) -> Iterator[str]:
     """Warn where a workload mounts another named volume at a path that had data."""
-    mounted = {name for each in ground.after.workloads for name in volumes.named(each)}
-    targets = {v.target for each in ground.after.workloads for v in each.volumes}
-    for workload in ground.before.workloads if ground.before else ():
+    mounted = {name for each in inputs.after.workloads for name in volumes.named(each)}
+    targets = {v.target for each in inputs.after.workloads for v in each.volumes}
+    for workload in inputs.before.workloads if inputs.before else ():
         dropped = volumes.named(workload) - mounted
         for volume in workload.volumes:
             if volume.source in dropped and volume.target in targets:
@@ -126,10 +120,10 @@ def _unmounted(ground: Ground) -> Iterator[str]:
                 )
 
 
-def _nested(ground: Ground) -> Iterator[str]:
+def _nested(inputs: Ground) -> Iterator[str]:
     """Warn of a volume that is mounted above the path where its image keeps data."""
-    for workload in ground.after.workloads:
-        for path in ground.image_volumes.get(workload.name, ()):
+    for workload in inputs.after.workloads:
+        for path in inputs.image_volumes.get(workload.name, ()):
             for volume in workload.volumes:
                 if path.startswith(f"{volume.target}/") and not volume.read_only:
                     yield (
@@ -138,11 +132,11 @@ def _nested(ground: Ground) -> Iterator[str]:
                     )
 
 
-def _unsealed(ground: Ground) -> Iterator[str]:
+def _unsealed(inputs: Ground) -> Iterator[str]:
     """Warn of variables and files that were secrets, and are now in plain text."""
-    before = ground.before.workloads if ground.before else ()
+    before = inputs.before.workloads if inputs.before else ()
     sealed = {each.name: set(each.secrets.values()) for each in before}
-    for workload in ground.after.workloads:
+    for workload in inputs.after.workloads:
         plain = {*workload.files, *(f"${name}" for name in workload.env)}
         if exposed := sorted(plain & sealed.get(workload.name, set())):
             yield (
@@ -158,18 +152,23 @@ def _split(deployment: Deployment, changes: Collection[Change]) -> Iterator[str]
         if change.node:
             hosts.setdefault(change.workload, set()).add(change.node)
     services: list[Workload] = [e for e in deployment.workloads if e.name in hosts]
-    for position, one in enumerate(services):
+    for position, first in enumerate(services):
         for other in services[position + 1 :]:
-            shared = sorted(volumes.named(one) & volumes.named(other))
-            if shared and hosts[one.name].isdisjoint(hosts[other.name]):
+            shared = sorted(volumes.named(first) & volumes.named(other))
+            if shared and hosts[first.name].isdisjoint(hosts[other.name]):
                 yield (
-                    f"{one.name} and {other.name} run on different devices, so each has"
-                    f" its own {few(shared)}; `together = true` keeps them on one"
+                    f"{first.name} and {other.name} run on different devices, so each"
+                    f" has its own {few(shared)}; `together = true` co-locates them"
                 )
 
 
 def replaced_project(before: Deployment | None, after: Deployment) -> str:
-    """Return a warning if no workload of the earlier revision remains, else ""."""
+    """Return a warning if no workload of the earlier revision remains, else "".
+
+    A ``compose.yaml`` without ``name`` is named after its folder, so ``wiki/docker``
+    and ``photos/docker`` are one deployment: the second stops the first and gets its
+    volumes.
+    """
     if before is None:
         return ""
     removed = {workload.name for workload in before.workloads}

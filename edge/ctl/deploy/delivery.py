@@ -1,7 +1,6 @@
-"""A draft, delivered: asked about, signed and handed in."""
+"""Confirms a planned deploy with the user, then signs and submits it."""
 
 import sys
-import time
 
 import click
 
@@ -17,42 +16,42 @@ from edge.legible import few
 
 
 def refuse_hopeless(draft: Draft, *, allow_unplaced: bool) -> None:
-    """Refuse, before a number is used up, what would run nowhere at all."""
+    """Raise if a workload would run nowhere, before a revision number is used up."""
     if draft.plan.hopeless and not allow_unplaced:
-        reasons = few(draft.plan.unplaced, joint="; ") or "no device is free for it"
+        reasons = few(draft.plan.unplaced, joint="; ") or "no device is available"
         names = ", ".join(draft.plan.hopeless)
         problem = f"cannot deploy {draft.plan.name}: {names} would run nowhere"
-        said = f"{problem}: {reasons}; nothing was signed"
+        message = f"{problem}: {reasons}; nothing was signed"
         if draft.handout.awaits_yes:
-            said += f"; nobody approved these devices: {newcomers.ADVICE}"
-        raise Ended(Exit.ROLLOUT_FAILED, said)
+            message += f"; these devices are not approved: {newcomers.ADVICE}"
+        raise Ended(Exit.ROLLOUT_FAILED, message)
 
 
 def refuse_unchosen(draft: Draft, *, is_yes: bool, advice: str) -> None:
-    """Name the devices that get a Compose file's data; somebody has to agree to them.
+    """Report which devices get a Compose file's data, and require confirmation.
 
-    A person at a terminal is asked next. ``advice`` says how else to choose one.
+    On a terminal the user is asked next. ``advice`` explains how to choose a device.
     """
-    found = _unchosen(draft)
-    if not found:
+    changes = _auto_placed_data(draft)
+    if not changes:
         return
-    name, nodes = draft.plan.name, few(sorted({each.node for each in found}))
-    left = few(sorted({each.before for each in found if each.before}))
-    behind = f", and leave what it has on {left} behind" if left else ""
+    name, nodes = draft.plan.name, few(sorted({each.node for each in changes}))
+    left = few(sorted({each.before for each in changes if each.before}))
+    behind = f", and leave its data on {left} behind" if left else ""
     if is_yes or sys.stdin.isatty():
-        terminal.tell(f"  {name} will keep its data on {nodes}{behind}")
+        terminal.tell(f"{name} will keep its data on {nodes}{behind}")
         return
-    problem = f"cannot deploy {name} without asking: it would keep its data on {nodes}"
-    raise Ended(Exit.FAILURE, f"{problem}{behind}; {advice}, or agree with --yes")
+    problem = f"cannot deploy {name} unconfirmed: it would keep its data on {nodes}"
+    raise Ended(Exit.FAILURE, f"{problem}{behind}; {advice}, or confirm with --yes")
 
 
-def _unchosen(draft: Draft) -> list[Change]:
-    """Return the replicas whose data comes to a device that only the hub picked."""
+def _auto_placed_data(draft: Draft) -> list[Change]:
+    """Return the replicas with data whose device was picked by the hub alone."""
     if not draft.is_compose or not draft.plan.is_new_version:
         return []
     if len(draft.ground.nodes) == 1:
         return []
-    loose = {
+    unconstrained = {
         each.name
         for each in draft.deployment.workloads
         if not (each.require or each.every)
@@ -62,65 +61,57 @@ def _unchosen(draft: Draft) -> list[Change]:
     return [
         each
         for each in draft.plan.changes
-        if each.workload in loose
+        if each.workload in unconstrained
         and (each.kind == "moved" or (each.kind == "new" and each.node not in known))
     ]
 
 
 def confirm(draft: Draft, *, is_yes: bool, is_shown: bool = False) -> None:
-    """Show a person who is there the plan, and ask; say to others what is weak.
+    """On a terminal, show the plan and ask; otherwise print only notes and warnings.
 
-    With ``is_shown`` everyone sees the whole plan: nobody has a manifest to look at.
+    ``is_shown`` always prints the whole plan, for commands that have no manifest.
     """
     is_asked = draft.plan.is_new_version and not is_yes and sys.stdin.isatty()
     if is_asked or is_shown:
         for line in plan_text.plan(draft.plan).splitlines():
             terminal.tell(line)
     else:
-        _remark(draft)
+        _print_notes(draft)
     if replaced := data_warnings.replaced_project(draft.before, draft.deployment):
         terminal.tell(replaced)
     if not is_asked:
         return
     is_risky = bool(draft.plan.new_weakenings or draft.plan.warnings or replaced)
-    question = "Deploy it all the same?" if is_risky else "Deploy it?"
+    question = "Deploy it anyway?" if is_risky else "Deploy it?"
     click.confirm(question, abort=True, err=True)
 
 
-def _remark(draft: Draft) -> None:
-    for each in draft.plan.unplaced:
-        terminal.tell(f"  {each}")
-    for each in plan_text.outlook(draft.plan) if draft.plan.is_new_version else ():
-        terminal.tell(each)
-    changed = tuple(each for each in draft.plan.calls if each.kind != "unchanged")
-    for each in calls.sentences(changed, draft.plan.name):
-        terminal.tell(f"  {each}")
-    for each in draft.plan.call_notes:
-        terminal.tell(f"  note: {each}")
-    for each in draft.plan.warnings:
-        terminal.tell(f"  warning: {each}")
-    for each in draft.plan.new_weakenings:
-        terminal.tell(f"  weaker than usual: {each}")
+def _print_notes(draft: Draft) -> None:
+    plan = draft.plan
+    changed = tuple(each for each in plan.calls if each.kind != "unchanged")
+    for line in (
+        *(f"warning: {each}" for each in plan.unplaced),
+        *(plan_text.outlook(plan) if plan.is_new_version else ()),
+        *calls.sentences(changed, plan.name),
+        *(f"note: {each}" for each in plan.call_notes),
+        *(f"warning: {each}" for each in (*plan.warnings, *plan.new_weakenings)),
+    ):
+        terminal.tell(line)
 
 
 def hand_in(opened: Fleet, draft: Draft) -> None:
-    """Sign what has to be signed and hand it in, all of it at once."""
+    """Sign the draft's documents and submit them in one request."""
     documents: list[Document] = [*draft.handout.documents, *draft.voters]
     deployment = draft.deployment
     if draft.plan.is_new_version:
         documents.append(deployment)
-    began = time.monotonic()
+    by_stream: dict[str, Document] = {}  # one document labels and approves a device
+    for document in documents:
+        by_stream.setdefault(document.stream, document)
     if documents:
-        said: dict[str, Document] = {}  # a device is labelled and approved by one word
-        for each in documents:
-            said.setdefault(each.stream, each)
-        opened.submit(*said.values())
-    took = time.monotonic() - began
-    what = f"{deployment.name} {deployment.version}"
-    if draft.plan.is_new_version:
-        terminal.tell(f"{what}: the hub took it in {took * 1000:.0f} ms")
-    else:
-        terminal.tell(f"{what}: nothing to change")
+        opened.submit(*by_stream.values())
+    state = "accepted" if draft.plan.is_new_version else "unchanged"
+    terminal.tell(f"{deployment.name}: revision {deployment.version} {state}")
     for name in draft.handout.missing:
-        step = f"`edgectl secret set {name} --from-file F`"
-        terminal.tell(f"  it waits for secret {name}: {step}")
+        step = f"`edgectl secret set {name} --from-file FILE`"
+        terminal.tell(f"  waiting for secret {name}: run {step}")

@@ -1,8 +1,8 @@
-"""What differs between two versions of a deployment, field by field.
+"""Field-by-field diff of two revisions of a deployment, for edgectl and dashboard.
 
-Paths are those of the manifest (``resources.memory``), values are spelled as one would
-write them there; an image is its tag and the start of its digest. Nothing that differs
-is left out: where two values would look alike, both are shown as they are signed.
+Paths (``resources.memory``) and values use manifest syntax; an image is shown as its
+tag and a digest prefix. No difference is hidden: if two values would be formatted
+alike, both are shown exactly as signed.
 """
 
 import hashlib
@@ -19,16 +19,16 @@ from edge.model import Image, Port, Serve, Tmpfs, Ulimit, Volume, Workload
 from edge.rollout.shapes import WHOLE, Limit, Rollout, Wave
 
 Kind = Literal["added", "removed", "changed"]
-DIGITS = 12  # of a digest: enough to compare by eye
+DIGITS = 12  # enough to compare by eye
 ROLLOUT = "[rollout]"
 TOGETHER = "together"
 FILES = "files."
 WRITTEN = {"scale.max": "replicas.max", "scale.cpu": "replicas.cpu"}
-"""Fields that a manifest has under another name."""
+"""Fields that have a different name in the manifest."""
 
 
 class Field(msgspec.Struct, frozen=True, kw_only=True):
-    """One field that differs; "" where it says nothing."""
+    """One changed field with its formatted values; "" means that it is not set."""
 
     path: str
     before: str = ""
@@ -36,7 +36,7 @@ class Field(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Part(msgspec.Struct, frozen=True, kw_only=True):
-    """A workload that differs, or what is said of all (`ROLLOUT`, `TOGETHER`)."""
+    """An added, removed or changed workload, ``[rollout]`` table or ``together``."""
 
     name: str
     kind: Kind
@@ -44,7 +44,7 @@ class Part(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def between(before: Deployment | None, after: Deployment) -> tuple[Part, ...]:
-    """Return what differs, workloads by name; nothing when there was no version."""
+    """Return the changed sections, workloads by name; none for a first deploy."""
     if before is None:
         return ()
     old = {each.name: each for each in before.workloads}
@@ -67,7 +67,7 @@ def fields(old: object, new: object, *, is_verbatim: bool = False) -> tuple[Fiel
 
     With ``is_verbatim``, strings are not quoted and files are shown by their content.
     """
-    before, after = _flat(old), _flat(new)
+    before, after = _flatten(old), _flatten(new)
     return tuple(
         _field(path, before.get(path), after.get(path), is_verbatim=is_verbatim)
         for path in sorted(before.keys() | after.keys())
@@ -75,65 +75,65 @@ def fields(old: object, new: object, *, is_verbatim: bool = False) -> tuple[Fiel
     )
 
 
-def image(found: Image) -> str:
-    """Return an image as people know it: ``web:2 (1f2e3d4c5b6a)``."""
-    name = found.reference.rpartition("/")[2]
-    tag = f":{found.tag}" if found.tag else ""
-    return f"{name}{tag} ({_short(found.digest)})"
+def image(image: Image) -> str:
+    """Format an image briefly: ``web:2 (1f2e3d4c5b6a)``."""
+    name = image.reference.rpartition("/")[2]
+    tag = f":{image.tag}" if image.tag else ""
+    return f"{name}{tag} ({_short(image.digest)})"
 
 
-def port(found: Port) -> str:
-    """Return a published port as a manifest has it."""
-    address = f"{found.address}:" if found.address else ""
-    protocol = "" if found.protocol == "tcp" else f"/{found.protocol}"
-    return f"{address}{found.host}:{found.container}{protocol}"
+def port(port: Port) -> str:
+    """Format a published port in manifest syntax."""
+    address = f"{port.address}:" if port.address else ""
+    protocol = "" if port.protocol == "tcp" else f"/{port.protocol}"
+    return f"{address}{port.host}:{port.container}{protocol}"
 
 
-def host_port(found: Port) -> str:
-    """Return the device's side of a published port: ``8095``, ``127.0.0.1:8095``."""
-    address = f"[{found.address}]" if ":" in found.address else found.address
-    return f"{address}:{found.host}" if address else str(found.host)
+def host_port(port: Port) -> str:
+    """Format the host side of a published port: ``8095``, ``127.0.0.1:8095``."""
+    address = f"[{port.address}]" if ":" in port.address else port.address
+    return f"{address}:{port.host}" if address else str(port.host)
 
 
-def serve(found: Serve) -> str:
-    """Return a port that is served as a manifest has it."""
-    return f"{found.port}{'' if found.protocol == 'tcp' else '/udp'}"
+def serve(served: Serve) -> str:
+    """Format a served port in manifest syntax."""
+    return f"{served.port}{'' if served.protocol == 'tcp' else '/udp'}"
 
 
-def volume(found: Volume) -> str:
-    """Return a volume as a manifest has it."""
-    if found.size:
-        return f"{found.source}:{units.size(found.size)}"
-    return f"{found.source}:{found.target}{':ro' if found.read_only else ''}"
+def volume(mount: Volume) -> str:
+    """Format a volume mount in manifest syntax."""
+    if mount.size:
+        return f"{mount.source}:{units.size(mount.size)}"
+    return f"{mount.source}:{mount.target}{':ro' if mount.read_only else ''}"
 
 
-def tmpfs(found: Tmpfs) -> str:
-    """Return a folder in memory as a manifest has it."""
-    size = f"size={units.size(found.size)}" if found.size else ""
-    mode = f"mode={found.mode:o}" if found.mode else ""
-    options = ",".join(filter(None, (size, mode, "exec" if found.exec else "")))
-    return f"{found.target}:{options}" if options else found.target
+def tmpfs(mount: Tmpfs) -> str:
+    """Format a tmpfs mount in manifest syntax."""
+    size = f"size={units.size(mount.size)}" if mount.size else ""
+    mode = f"mode={mount.mode:o}" if mount.mode else ""
+    options = ",".join(filter(None, (size, mode, "exec" if mount.exec else "")))
+    return f"{mount.target}:{options}" if options else mount.target
 
 
-def ulimit(found: Ulimit) -> str:
-    """Return a limit of processes as a manifest has it."""
-    if found.soft == found.hard:
-        return str(found.soft)
-    return f"{{ soft = {found.soft}, hard = {found.hard} }}"
+def ulimit(value: Ulimit) -> str:
+    """Format a ulimit in manifest syntax."""
+    if value.soft == value.hard:
+        return str(value.soft)
+    return f"{{ soft = {value.soft}, hard = {value.hard} }}"
 
 
-def wave(found: Wave) -> str:
-    """Return a wave: the devices it names, then the share it reaches."""
-    names = few(found.nodes)
-    share = f"{units.number(found.share * 100 / WHOLE)}%" if found.share else ""
-    return " and ".join(part for part in (names, share) if part) or "nobody"
+def wave(value: Wave) -> str:
+    """Format a rollout wave: its named devices, then its percentage."""
+    names = few(value.nodes)
+    share = f"{units.number(value.share * 100 / WHOLE)}%" if value.share else ""
+    return " and ".join(part for part in (names, share) if part) or "no devices"
 
 
-def limit(found: Limit) -> str:
-    """Return a limit: a count, or a share."""
-    if found.share:
-        return f"{units.number(found.share * 100 / WHOLE)}%"
-    return str(found.count)
+def limit(value: Limit) -> str:
+    """Format ``max_unavailable`` as a count or a percentage."""
+    if value.share:
+        return f"{units.number(value.share * 100 / WHOLE)}%"
+    return str(value.count)
 
 
 def _part(
@@ -147,7 +147,7 @@ def _part(
 
 def _field(path: str, old: object, new: object, *, is_verbatim: bool) -> Field:
     before, after = (
-        value if is_verbatim and isinstance(value, str) else _text(path, value)
+        value if is_verbatim and isinstance(value, str) else _format_value(path, value)
         for value in (old, new)
     )
     if before == after:
@@ -159,19 +159,19 @@ def _exact(value: object) -> str:
     return "" if value is None else msgspec.json.encode(value).decode()
 
 
-def _flat(value: object, prefix: str = "") -> dict[str, object]:
-    """Return path → value for everything that is no table itself."""
-    found: dict[str, object] = {}
-    for name, each in _entries(value):
+def _flatten(value: object, prefix: str = "") -> dict[str, object]:
+    """Return dotted path → value for every leaf of a struct or mapping."""
+    leaves: dict[str, object] = {}
+    for name, child in _entries(value):
         path = f"{prefix}{name}"
-        is_table = isinstance(each, msgspec.Struct | dict)
-        if is_table and type(each) not in TEXTS:
-            found |= _flat(each, f"{path}.")
+        is_table = isinstance(child, msgspec.Struct | dict)
+        if is_table and type(child) not in TEXTS:
+            leaves |= _flatten(child, f"{path}.")
         else:
-            found[path] = each
+            leaves[path] = child
     if isinstance(value, Workload) and value.disk:
-        found["qemu"] = found.pop("image")
-    return found
+        leaves["qemu"] = leaves.pop("image")
+    return leaves
 
 
 def _entries(value: object) -> Iterator[tuple[str, object]]:
@@ -182,22 +182,22 @@ def _entries(value: object) -> Iterator[tuple[str, object]]:
         yield from value.items()
 
 
-def _text(path: str, value: object) -> str:
-    """Return a value as a manifest spells it, "" for none."""
+def _format_value(path: str, value: object) -> str:
+    """Format a value in manifest syntax, "" if it is not set."""
     if value is None or value in ((), ""):
         return '""' if value == "" and path.partition(".")[0] in TABLES else ""
     if path.startswith(FILES):
         return _file(str(value))
-    spell = PATHS.get(path) or TEXTS.get(type(value))
-    if spell is not None:
-        return spell(value)
+    formatter = PATHS.get(path) or TEXTS.get(type(value))
+    if formatter is not None:
+        return formatter(value)
     if isinstance(value, tuple):
-        return f"[{', '.join(_text('', each) for each in value)}]"
+        return f"[{', '.join(_format_value('', each) for each in value)}]"
     return _exact(value)
 
 
 def _file(text: str) -> str:
-    """Return a file of the manifest by its size, and by what tells two apart."""
+    """Summarise a file by its line count and a hash prefix."""
     digest = hashlib.sha256(text.encode()).hexdigest()[:DIGITS]
     return f"{counted(text.count(chr(10)), 'line')} ({digest})"
 
@@ -206,13 +206,13 @@ def _short(digest: str) -> str:
     return digest.partition(":")[2][:DIGITS]
 
 
-def _unless_zero(spell: Callable[[Any], str]) -> Callable[[Any], str]:
-    """Return the speller of a limit of which 0 means none."""
-    return lambda value: spell(value) if value else ""
+def _unless_zero(formatter: Callable[[Any], str]) -> Callable[[Any], str]:
+    """Wrap the formatter of a limit for which 0 means unlimited."""
+    return lambda value: formatter(value) if value else ""
 
 
 TABLES = frozenset({"env", "require", "prefer", "secrets"})
-"""Whose entries may be empty and are entries all the same."""
+"""Tables in which an empty string is a real value, not an unset one."""
 TEXTS: Mapping[type, Callable[[Any], str]] = MappingProxyType(
     {
         Image: image,

@@ -1,14 +1,9 @@
-"""A deploy, drafted: from what is to run to what would be signed, and what that means.
+"""Plans a deploy: builds the next revision and predicts its effects.
 
-The same for a manifest and for an old version that is to run again: secrets are
-foreseen or sealed, places are predicted by the function the hub uses, and the limits
-of the rollout are resolved by the fleet at hand. Nothing is signed here but what is
-sealed.
-
-Refuses network access beyond an operator's scope before anything is signed.
-
-Devices enforce the same limits when they connect or open a port. They still accept the
-document, so deployments that were signed earlier keep loading.
+The same steps serve a manifest and a rollback to an old revision: secrets are sealed
+(or only predicted, in a dry run), placement is predicted with the hub's own function,
+and rollout waves are resolved against the current fleet. Only sealed secrets are signed
+here.
 """
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
@@ -49,22 +44,22 @@ from edge.services import egress
 from edge.trust import authority, host
 
 Stage = Callable[[Deployment, Sequence[Candidate], int], Deployment]
-"""Takes a version, the devices it comes to and the version to go back to; returns it
-under the limits of its rollout."""
+"""Takes a revision, its target devices and the revision to roll back to; returns the
+revision with its rollout settings resolved."""
 
 
 class Content(msgspec.Struct, frozen=True, kw_only=True):
-    """What is to run."""
+    """What the user wants to deploy: workloads with resolved images, and options."""
 
     name: str
     workloads: tuple[Workload, ...]
     stage: Stage
     together: bool = False
-    """Whether all of it is on one device."""
+    """Whether all workloads are co-located on one device."""
     set: str = ""
-    """The folder it comes from; "" leaves it where it is."""
+    """The set name of the folder that it comes from; "" keeps the current one."""
     given: Mapping[str, bytes] = {}
-    """Values of secrets that come with it, by short name."""
+    """Secret values from a Compose file, by short name."""
     declared_volumes: images.VolumePaths = {}
     """Image ID → `VOLUME` paths, for the images that were looked up."""
     optional_secrets: frozenset[str] = frozenset()
@@ -74,13 +69,13 @@ class Content(msgspec.Struct, frozen=True, kw_only=True):
     default_failover: frozenset[str] = frozenset()
     """Workloads whose manifest does not set `failover`."""
     is_forced: bool = False
-    """Whether it is signed anew although the newest version says the same."""
-    refused: Callable[[Clash], EdgeError] = lambda found: EdgeError(found.problem)
-    """Returns the error for two sets that cannot run side by side."""
+    """Whether to sign a new revision even if the newest one is identical."""
+    refused: Callable[[Clash], EdgeError] = lambda clash: EdgeError(clash.problem)
+    """Builds the error for a host port conflict between blue and green replicas."""
 
 
 class Draft(msgspec.Struct, frozen=True, kw_only=True):
-    """A deploy, ready to be looked at and signed."""
+    """A planned deploy, ready to be reviewed and signed."""
 
     deployment: Deployment
     before: Deployment | None
@@ -88,19 +83,19 @@ class Draft(msgspec.Struct, frozen=True, kw_only=True):
     handout: Handout
     ground: Ground
     voters: tuple[Voters, ...] = ()
-    """First voters of sites that ``strict`` work comes to."""
+    """The initial voters of sites that get their first ``strict`` replica."""
     is_compose: bool = False
     changed_secrets: tuple[str, ...] = ()
     """Full names of the secrets that its Compose file gives a new value."""
 
 
 def learn(opened: Fleet, name: str, workloads: Iterable[Workload]) -> Rows:
-    """Fetch what planning needs: trust, deployments, figures, and devices if sealed."""
+    """Fetch what planning needs: trust, deployments, status, and secrets if used."""
     return learn_all(opened, {name: workloads})
 
 
 def learn_all(opened: Fleet, wanted: Mapping[str, Iterable[Workload]]) -> Rows:
-    """Fetch the same for several deployments, by name."""
+    """Fetch what planning needs for several deployments, given by name."""
     opened.sync_trust()
     for name, workloads in wanted.items():
         if any(each.secrets or each.failover == "strict" for each in workloads):
@@ -118,22 +113,22 @@ def learn_all(opened: Fleet, wanted: Mapping[str, Iterable[Workload]]) -> Rows:
 def draft(
     opened: Fleet, content: Content, rows: Rows, *, is_dry: bool, is_yes: bool = False
 ) -> Draft:
-    """Return the next version and what it means; a dry run asks and opens nothing."""
-    deployment = _next_version(opened, content)
+    """Return the next revision and its plan; a dry run never prompts or decrypts."""
+    deployment = _next_revision(opened, content)
     before = opened.ledger.deployments.get(content.name)
     if before is None or before.workloads != deployment.workloads:
-        _refuse_overreach(opened, deployment)  # before anything is asked or opened
+        _check_scope(opened, deployment)  # before any prompt or decryption
     ask = newcomers.asker(rows.nodes, is_yes=is_yes)
-    made = _handout(opened, content, deployment, (rows, ask), is_dry=is_dry)
-    return _planned(opened, content, deployment, rows, made)
+    sealed = _seal_secrets(opened, content, deployment, (rows, ask), is_dry=is_dry)
+    return _plan(opened, content, deployment, rows, sealed)
 
 
-def _next_version(opened: Fleet, content: Content) -> Deployment:
-    """Return the next version of the deployment, as it would be signed."""
+def _next_revision(opened: Fleet, content: Content) -> Deployment:
+    """Return the next revision of the deployment, unsigned."""
     stream = f"deployment/{content.name}"
     head = opened.ledger.head(stream)
     before = opened.ledger.deployments.get(content.name)
-    made = Deployment(
+    deployment = Deployment(
         fleet=opened.context.fleet,
         name=content.name,
         version=opened.memory.next_version(stream),
@@ -144,13 +139,13 @@ def _next_version(opened: Fleet, content: Content) -> Deployment:
         together=content.together,
         set=content.set or (before.set if before else ""),
     )
-    if (size := len(documents.encode(made))) > PAYLOAD_MAX:
+    if (size := len(documents.encode(deployment))) > PAYLOAD_MAX:
         problem = f"cannot sign {content.name}: it has {size} bytes with its files"
         raise ConfigError(f"{problem}, at most {PAYLOAD_MAX}; put some into an image")
-    return made
+    return deployment
 
 
-def _handout(
+def _seal_secrets(
     opened: Fleet,
     content: Content,
     deployment: Deployment,
@@ -158,7 +153,7 @@ def _handout(
     *,
     is_dry: bool,
 ) -> Handout:
-    """Return what its secrets need; a dry run asks nothing and opens nothing."""
+    """Return the documents that its secrets need; a dry run only predicts them."""
     logins = () if is_dry else registry_logins.of(opened, deployment)
     if logins:
         opened.fetch(*DEVICES)
@@ -168,21 +163,21 @@ def _handout(
     maker = Maker(holders=holders.sort_devices(opened, *known), given=content.given)
     if is_dry:
         return maker.foreseen(deployment)
-    made = maker.handout(deployment)
-    for each in logins:
-        made.add(registry_logins.share(maker, each, [deployment]))
-    return made
+    changes = maker.handout(deployment)
+    for login in logins:
+        changes.add(registry_logins.share(maker, login, [deployment]))
+    return changes
 
 
-def _planned(
-    opened: Fleet, content: Content, deployment: Deployment, rows: Rows, made: Handout
+def _plan(
+    opened: Fleet, content: Content, deployment: Deployment, rows: Rows, sealed: Handout
 ) -> Draft:
-    """Place the deployment as the hub will, once it has what is handed out."""
+    """Predict the hub's placement, assuming that the secrets are submitted."""
     ledger = opened.ledger
     before = ledger.deployments.get(deployment.name)
     others = [each for each in ledger.deployments.values() if each is not before]
     known = device_rows.relabelled(device_rows.nodes(rows.nodes, ledger), rows.labels)
-    views = handout.after(known, made)
+    views = handout.after(known, sealed)
     current = device_rows.current(
         rows.replicas, [*others, *([before] if before else [])]
     )
@@ -190,15 +185,15 @@ def _planned(
     placed = placement.assign([sized], views, current)
     where = device_rows.places(rows.replicas, deployment.name)
     fleet = rollout_limits.candidates(views, placed.places, where)
-    word = ledger.controls.get(deployment.name)
-    back = rollout_limits.fallback(before, rows.replicas, word)
-    deployment = content.stage(deployment, fleet, back)
-    is_new = content.is_forced or _says_more(opened, before, deployment)
+    control = ledger.controls.get(deployment.name)
+    fallback = rollout_limits.fallback(before, rows.replicas, control)
+    deployment = content.stage(deployment, fleet, fallback)
+    is_new = content.is_forced or _needs_new_revision(opened, before, deployment)
     if before and not is_new:
         deployment = before
     else:
-        _refuse_overreach(opened, deployment)
-        _refuse_clash(opened, content, before, deployment)
+        _check_scope(opened, deployment)
+        _check_conflicts(opened, content, before, deployment)
     outlook = Outlook(
         deployment=deployment,
         nodes=views,
@@ -216,28 +211,31 @@ def _planned(
         others=outlook.others,
         runs=device_rows.running(rows.replicas, older),
         disks=device_rows.disks(rows.nodes),
-        missing=frozenset(made.missing),
+        missing=frozenset(sealed.missing),
         image_volumes=_image_volumes(opened, content, deployment),
         old_image_volumes=_image_volumes(opened, content, before),
     )
     plan = plans.make(before, deployment, placed, where, ground.runs)
-    found = calls.told(impact.told(plan, ground), ledger.deployments, deployment)
-    found = data_warnings.added_to(found, ground, content.default_failover)
-    found = replace(found, voters=foreseen.voters, prospects=foreseen.prospects)
-    found = replace(found, secrets=_secret_notes(made))
+    full_plan = calls.told(impact.told(plan, ground), ledger.deployments, deployment)
+    full_plan = data_warnings.added_to(full_plan, ground, content.default_failover)
+    full_plan = replace(full_plan, voters=foreseen.voters, prospects=foreseen.prospects)
+    full_plan = replace(full_plan, secrets=_secret_notes(sealed))
     return Draft(
         deployment=deployment,
         before=before,
-        plan=_with_site_clashes(opened, found, outlook, is_new=is_new),
-        handout=made,
+        plan=_with_site_clashes(opened, full_plan, outlook, is_new=is_new),
+        handout=sealed,
         ground=ground,
         voters=foreseen.documents,
         is_compose=content.is_compose,
     )
 
 
-def _secret_notes(made: Handout) -> tuple[str, ...]:
-    return (*(f"secret {name} was never set" for name in made.missing), *made.notes)
+def _secret_notes(changes: Handout) -> tuple[str, ...]:
+    return (
+        *(f"secret {name} was never set" for name in changes.missing),
+        *changes.notes,
+    )
 
 
 def _image_volumes(
@@ -265,40 +263,44 @@ def _with_site_clashes(
     return replace(plan, call_notes=notes)
 
 
-def _says_more(opened: Fleet, before: Deployment | None, made: Deployment) -> bool:
-    """Return whether a version has to be signed, and not the one before will do."""
-    if before is None or not plans.is_same(before, made):
+def _needs_new_revision(
+    opened: Fleet, before: Deployment | None, deployment: Deployment
+) -> bool:
+    """Return whether a new revision must be signed, instead of keeping the last one."""
+    if before is None or not plans.is_same(before, deployment):
         return True
-    taken_back = old_versions.was_taken_back(opened, before)
-    return taken_back or _is_orphaned(opened, before)
+    rolled_back = old_versions.was_taken_back(opened, before)
+    return rolled_back or _is_orphaned(opened, before)
 
 
 def _is_orphaned(opened: Fleet, newest: Deployment) -> bool:
-    """Return whether who signed it was removed: newcomers do not believe it."""
+    """Return whether its signer was removed, so that new devices would reject it."""
     signers = opened.ledger.signed.get(newest.stream, frozenset())
     return not authority.may_sign_today(opened.ledger, signers)
 
 
-def _refuse_overreach(opened: Fleet, made: Deployment) -> None:
-    """Raise where this operator may not sign the name, the places or what it asks."""
-    scope, owner = opened.me.scope, opened.ledger.owner(made.stream)
-    if not authority.covers_name(scope, owner, made.scope):
-        problem = f"cannot sign {made.stream}: it belongs to another scope"
+def _check_scope(opened: Fleet, deployment: Deployment) -> None:
+    """Raise if the name, placement or privileges exceed the operator's scope."""
+    scope, owner = opened.me.scope, opened.ledger.owner(deployment.stream)
+    if not authority.covers_name(scope, owner, deployment.scope):
+        problem = f"cannot sign {deployment.stream}: it belongs to another scope"
         raise TrustError("out-of-scope", f"{problem}; choose another name")
-    for workload in made.workloads:
+    for workload in deployment.workloads:
         if not authority.covers_workload(scope, workload):
-            problem = f"cannot sign {made.stream}: workload {workload.name!r} reaches"
-            advice = f"beyond your scope; limit it with {_limits(scope)}"
+            problem = (
+                f"cannot sign {deployment.stream}: workload {workload.name!r} reaches"
+            )
+            advice = f"beyond your scope; limit it with {_scope_selectors(scope)}"
             raise TrustError("out-of-scope", f"{problem} {advice}")
-    refused = trust.overreach(made, [opened.me.scope])
+    refused = trust.overreach(deployment, [opened.me.scope])
     if refused is not None:
-        problem = f"cannot sign {made.stream}: {refused.problem}"
+        problem = f"cannot sign {deployment.stream}: {refused.problem}"
         raise TrustError(refused.reason, problem)
-    check_network(made, scope)
+    check_network(deployment, scope)
 
 
-def _limits(scope: Scope) -> str:
-    """Return what a manifest says to stay within a scope."""
+def _scope_selectors(scope: Scope) -> str:
+    """Return the manifest settings that keep a workload within a scope."""
     labels = tuple(f"{key}={value}" for key, value in sorted(scope.labels.items()))
     fields = {"sites": scope.sites, "require": labels}
     return " and ".join(
@@ -308,29 +310,30 @@ def _limits(scope: Scope) -> str:
     )
 
 
-def _refuse_clash(
-    opened: Fleet, content: Content, before: Deployment | None, made: Deployment
+def _check_conflicts(
+    opened: Fleet, content: Content, before: Deployment | None, deployment: Deployment
 ) -> None:
-    """Raise where it wants another service's address, or a host port of its old set.
-
-    Blue-green versions run beside that one.
-    """
-    calls.refuse_clash(opened.ledger.deployments, made)
-    if before is None or made.rollout is None or not made.fallback:
+    """Raise for a service address conflict, or a blue-green host port conflict."""
+    calls.refuse_clash(opened.ledger.deployments, deployment)
+    if before is None or deployment.rollout is None or not deployment.fallback:
         return
-    if not strategies.of(made.rollout.strategy).has_two_sets:
+    if not strategies.of(deployment.rollout.strategy).has_two_sets:
         return
     old = before
-    if made.fallback != before.version:
-        kept = opened.hub.revisions(made.name)
-        old = old_versions.version(opened, before, made.fallback, kept)
-    found = clashes.clash(old, made)
-    if found is not None:
-        raise content.refused(found)
+    if deployment.fallback != before.version:
+        revisions = opened.hub.revisions(deployment.name)
+        old = old_versions.version(opened, before, deployment.fallback, revisions)
+    conflict = clashes.clash(old, deployment)
+    if conflict is not None:
+        raise content.refused(conflict)
 
 
 def check_network(deployment: Deployment, scope: Scope) -> None:
-    """Raise `TrustError` for a probe, topic or site-wide port that devices deny."""
+    """Raise `TrustError` for a probe, topic or site-wide port that devices deny.
+
+    Devices enforce these limits when they connect or open a port. They still accept the
+    document, so that deployments signed earlier keep loading.
+    """
     for problem in egress.problems(deployment, has_host_access=host.covers(scope)):
         raise _refusal(deployment, problem)
     for workload in deployment.workloads:

@@ -1,4 +1,4 @@
-"""Asks the hub which replicas a label change would part from their data."""
+"""Finds replicas that a label change would move away from their data."""
 
 from collections.abc import Sequence
 

@@ -1,4 +1,4 @@
-"""The images of a manifest, as they are signed: looked up while the hub is asked."""
+"""Resolves a manifest's images to digests, in parallel with the hub requests."""
 
 from collections.abc import Collection, Iterable, Mapping
 from queue import SimpleQueue
@@ -22,12 +22,12 @@ from edge.placement import platforms
 from edge.registry.access import Access
 
 FOLDER = "manifests"
-"""Where what registries said is kept, in the home of edgectl."""
+"""The folder in edgectl's home that caches registry responses."""
 VolumePaths = Mapping[str, tuple[str, ...]]
 
 
 def desk(opened: Fleet) -> Desk:
-    """Return where a fleet's images are looked up."""
+    """Return an image resolver with the fleet's registry settings."""
     context = opened.context
     return Desk(
         contexts.folder() / FOLDER,
@@ -55,44 +55,46 @@ def volumes_by_workload(
 
 
 class Images:
-    """The images of one manifest; registries are asked from the first moment."""
+    """Resolves the images of one manifest; the lookups start on construction."""
 
     def __init__(self, opened: Fleet, written: Manifest) -> None:
-        """Begin to ask; for which architectures is said when the fleet is known."""
+        """Start the lookups; `resolve_workloads` supplies the architectures later."""
         self._opened = opened
-        self._written = written
+        self._manifest = written
         names = manifest.images(written)
         self._names = {name: manifest.reference(name) for name in names}
-        self._desk = desk(opened)
+        self._resolver = desk(opened)
         self._wanted: SimpleQueue[frozenset[str]] = SimpleQueue()
-        self._asking = self._desk.images(self._names, self._wanted.get)
+        self._lookup_task = self._resolver.images(self._names, self._wanted.get)
         self.declared_volumes: VolumePaths = {}
-        """Image ID → `VOLUME` paths; set by `workloads`."""
+        """Image ID → `VOLUME` paths; set by `resolve_workloads`."""
 
     def workloads(self, nodes: Iterable[NodeRow]) -> tuple[Workload, ...]:
-        """Return the workloads with images for every device there is.
+        """Return the workloads with images resolved for every device's architecture.
 
         Raises `ManifestError` at the line of an image that cannot be used.
         """
-        there = [each for each in nodes if each.facts]
-        old = _architectures(e for e in there if e.schema < platforms.UNREAD_SINCE)
-        # Where one device is old, others that join may be, too.
-        wanted = _architectures(there) | (USUAL if old or not there else frozenset())
+        probed = [each for each in nodes if each.facts]
+        old = _architectures(e for e in probed if e.schema < platforms.UNREAD_SINCE)
+        # If one device runs an old release, devices that join later may too.
+        wanted = _architectures(probed) | (USUAL if old or not probed else frozenset())
         self._wanted.put(wanted)
-        found = self._asking.answer()
-        logins = self._logins(found)
-        if logins:  # what was asked already is remembered
-            found = self._desk.images(self._names, lambda: wanted, logins).answer()
+        resolved = self._lookup_task.answer()
+        logins = self._logins(resolved)
+        if logins:  # earlier responses are cached
+            resolved = self._resolver.images(
+                self._names, lambda: wanted, logins
+            ).answer()
         known = self._signed()
         images: dict[str, Image] = {}
-        for name, image in found.items():
+        for name, image in resolved.items():
             if isinstance(image, ManifestError):
                 raise manifest.image_error(
-                    self._written, name, image.problem
+                    self._manifest, name, image.problem
                 ) from image
             images[name] = indexes.merged(image, known, old)
         self._check_disks(images, logins)
-        workloads = manifest.resolve(self._written, images)
+        workloads = manifest.resolve(self._manifest, images)
         self.declared_volumes = self._read_volumes(workloads, logins)
         return self._with_exposed(workloads, logins)
 
@@ -101,11 +103,11 @@ class Images:
     ) -> VolumePaths:
         """Return the `VOLUME` paths of the new images and of those they replace."""
         new = _image_names(workloads)
-        newest = self._opened.ledger.deployments.get(self._written.name)
+        newest = self._opened.ledger.deployments.get(self._manifest.name)
         old = _image_names(newest.workloads if newest else ())
         # A repository that the manifest no longer uses may be unreachable.
         old = {image_id: name for image_id, name in old.items() if name in new.values()}
-        declared = self._desk.volumes(new | old, logins)
+        declared = self._resolver.volumes(new | old, logins)
         for name in sorted({new[each] for each in new.keys() - declared.keys()}):
             terminal.tell(
                 f"warning: cannot read the configuration of image {name}, "
@@ -116,27 +118,29 @@ class Images:
     def _check_disks(
         self, images: Mapping[str, Image], logins: Mapping[str, Access]
     ) -> None:
-        """Raise for a new ``disk`` that is some other image."""
-        newest = self._opened.ledger.deployments.get(self._written.name)
+        """Raise if a new ``disk`` image contains no disk."""
+        newest = self._opened.ledger.deployments.get(self._manifest.name)
         seen = [each.disk for each in newest.workloads] if newest else []
-        for name in sorted({each.disk for each in self._written.workloads} - {""}):
-            if images[name] not in seen and self._desk.lacks_disk(images[name], logins):
+        for name in sorted({each.disk for each in self._manifest.workloads} - {""}):
+            if images[name] not in seen and self._resolver.lacks_disk(
+                images[name], logins
+            ):
                 problem = (
                     f"cannot boot {name}: it has no file under /disk; push one with "
                     "`edgectl image disk`, or write `image` for a container"
                 )
-                raise manifest.image_error(self._written, name, problem)
+                raise manifest.image_error(self._manifest, name, problem)
 
     def _with_exposed(
         self, workloads: tuple[Workload, ...], logins: Mapping[str, Access]
     ) -> tuple[Workload, ...]:
-        """Return workloads with the ports of their images, where those are served."""
-        wanted = {each.name for each in self._written.workloads if each.is_exposed}
+        """Add the image's exposed ports to the workloads that serve ``exposed``."""
+        wanted = {each.name for each in self._manifest.workloads if each.is_exposed}
         ids = {
             each.name: next(
-                one.image_id
-                for one in (each.disk or each.image).platforms
-                if not platforms.is_unread(one)
+                platform.image_id
+                for platform in (each.disk or each.image).platforms
+                if not platforms.is_unread(platform)
             )
             for each in workloads
             if each.name in wanted
@@ -146,28 +150,30 @@ class Images:
             for e in workloads
             if e.name in ids
         }
-        found = self._desk.exposed(pairs, logins) if pairs else {}
+        exposed = self._resolver.exposed(pairs, logins) if pairs else {}
         return tuple(
-            replace(each, serves=indexes.served(each.serves, found[ids[each.name]]))
+            replace(each, serves=indexes.served(each.serves, exposed[ids[each.name]]))
             if each.name in ids
             else each
             for each in workloads
         )
 
-    def _logins(self, found: Resolved) -> Mapping[str, Access]:
-        """Return the fleet's logins where registries refuse this machine.
+    def _logins(self, resolved: Resolved) -> Mapping[str, Access]:
+        """Return the fleet's registry logins if a registry denied this machine access.
 
-        Those that need one are remembered: devices may have to be handed it.
+        The logins of all non-public images are fetched, because devices may need them.
         """
-        refused = {each.image for each in found.values() if isinstance(each, NoEntry)}
-        if special := refused | self._desk.special:
+        refused = {
+            each.image for each in resolved.values() if isinstance(each, NoEntry)
+        }
+        if special := refused | self._resolver.special:
             registry_logins.learn(self._opened, sorted(special))
-        scope = self._opened.scope_of(self._written.name)
+        scope = self._opened.scope_of(self._manifest.name)
         return registry_logins.usable(self._opened, scope) if refused else {}
 
     def _signed(self) -> tuple[Image, ...]:
-        """Return the images that the newest version of the deployment has."""
-        newest = self._opened.ledger.deployments.get(self._written.name)
+        """Return the images of the deployment's newest revision."""
+        newest = self._opened.ledger.deployments.get(self._manifest.name)
         workloads = newest.workloads if newest else ()
         return tuple(image for each in workloads for image in each.images)
 
@@ -184,5 +190,5 @@ def _image_names(workloads: Iterable[Workload]) -> dict[str, str]:
 
 
 def _architectures(nodes: Iterable[NodeRow]) -> frozenset[str]:
-    """Return the architectures of devices, as far as they are known."""
+    """Return the known architectures of the devices."""
     return frozenset(each.facts.architecture for each in nodes if each.facts) - {""}

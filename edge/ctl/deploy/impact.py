@@ -1,9 +1,9 @@
-"""What a plan means on each device: in which wave, in which order, who loses service.
+"""Predicts a deploy's impact: rollout waves, update order and downtime.
 
-*start-first*: the new copy is healthy before the old one stops, so nobody loses it.
-*stop-first*: the old one stops, then the new one starts. Which of the two is decided
-on the device by `edge.rollout.order`; without a rollout it is always stop-first.
-Times are estimates and are called so. What has to be fetched: `edge.ctl.deploy.pulls`.
+With *start-first* the new replica is healthy before the old one stops, so there is no
+downtime. With *stop-first* the old one stops first. The device decides by
+`edge.rollout.order`; without a rollout it is always stop-first. Times are estimates and
+are labelled as such. For download sizes see `edge.ctl.deploy.image_pulls`.
 """
 
 from collections import Counter
@@ -29,62 +29,62 @@ from edge.rollout import order, strategies, waves
 from edge.rollout.shapes import Rollout
 
 START_TAKES = 2.0
-"""Seconds until a container runs; boards take one to three."""
+"""Estimated seconds to start a container; small boards take one to three."""
 STEADY_AFTER = 1.0
 """Seconds until a replica without a health check counts as healthy."""
 
 
 class Handover(msgspec.Struct, frozen=True, kw_only=True):
-    """The order, and the reason as the end of a sentence."""
+    """The order in which a replica is replaced, and the reason for it."""
 
     order: Literal["start-first", "stop-first"]
     why: str
 
 
 def handover(workload: Workload, rollout: Rollout | None) -> Handover:
-    """Return how a replica of ``workload`` is replaced under these limits, if any."""
+    """Return how a replica of ``workload`` is replaced under the rollout, if any."""
     if rollout is None:
         return Handover(order="stop-first", why="the manifest has no [rollout]")
     clash = order.clash(workload, rollout)
     if clash:
         return Handover(order="stop-first", why=clash)
     if strategies.of(rollout.strategy).has_two_sets:
-        return Handover(order="start-first", why="both sets run until the promote")
-    is_wish = rollout.order == "start-first"
-    why = "the manifest says so" if is_wish else "two copies do not clash"
+        return Handover(order="start-first", why="both run until promotion")
+    is_explicit = rollout.order == "start-first"
+    why = "the manifest sets it" if is_explicit else "old and new do not conflict"
     return Handover(order="start-first", why=why)
 
 
 def gap(workload: Workload) -> float:
-    """Return for how many seconds nobody serves in a stop-first handover: an estimate.
+    """Estimate the seconds of downtime in a stop-first update.
 
-    The stop is taken at its longest; a process that heeds its signal is gone sooner.
+    This assumes the full stop timeout; a process that handles its signal exits sooner.
     """
     return workload.stop_after + starting(workload)
 
 
 def starting(workload: Workload) -> float:
-    """Return how long a new copy takes to be healthy, an estimate in seconds."""
+    """Estimate the seconds until a new replica is healthy."""
     return START_TAKES + (workload.health.every if workload.health else STEADY_AFTER)
 
 
-SHORT_MAX = 5  # devices without room that are told of; the rest are counted
+SHORT_MAX = 5  # further devices are only counted
 
 
 class Ground(Struct, frozen=True, kw_only=True, dict=True):
-    """The versions, and the fleet they meet."""
+    """The old and new revision of a deployment, and the state of the fleet."""
 
     before: Deployment | None
     after: Deployment
     nodes: Mapping[NodeName, NodeView]
     others: Mapping[Slot, Held] = field(default_factory=dict)
-    """What runs besides this deployment."""
+    """The replicas of other deployments."""
     runs: Mapping[Slot, Workload] = field(default_factory=dict)
-    """What slots run that are not at the version before."""
+    """The workloads of slots that run something other than the previous revision."""
     disks: Mapping[NodeName, int] = field(default_factory=dict)
-    """Bytes free where images go, of devices that said so."""
+    """Free bytes in the image store, for the devices that report it."""
     missing: frozenset[str] = frozenset()
-    """Secrets that nobody ever set, as ``deployment/name``."""
+    """Secrets that were never set, as ``deployment/name``."""
     image_volumes: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
     """Workload name → the `VOLUME` paths of its image that get an image volume."""
     old_image_volumes: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
@@ -92,76 +92,73 @@ class Ground(Struct, frozen=True, kw_only=True, dict=True):
 
     @property
     def limits(self) -> Rollout | None:
-        """Return the limits that hold: without a way back there is no rollout."""
+        """Return the rollout settings; they apply only with a rollback target."""
         return self.after.rollout if self.after.fallback else None
 
     def unset(self, workload: Workload) -> list[str]:
-        """Return the secrets that a workload waits for until somebody sets them."""
+        """Return the secrets of a workload that were never set."""
         names = (f"{self.after.name}/{name}" for name in workload.secrets)
         return sorted(self.missing.intersection(names))
 
     @cached_property
     def old(self) -> Mapping[str, Workload]:
-        """Return the workloads of the version before, by name."""
+        """Return the workloads of the previous revision, by name."""
         workloads = self.before.workloads if self.before else ()
         return {each.name: each for each in workloads}
 
     def was(self, change: Change) -> Workload | None:
-        """Return what a slot runs until now."""
+        """Return the workload that a slot currently runs."""
         return self.runs.get(change.slot, self.old.get(change.workload))
 
     @cached_property
     def new(self) -> Mapping[str, Workload]:
-        """Return the workloads of the new version, by name."""
+        """Return the workloads of the new revision, by name."""
         return {each.name: each for each in self.after.workloads}
 
 
-def told(plan: Plan, ground: Ground) -> Plan:
-    """Return the plan with waves and orders, and who loses service for how long."""
-    changes = tuple(_staged(ground, each) for each in plan.changes)
+def told(plan: Plan, inputs: Ground) -> Plan:
+    """Return the plan with waves, update orders, downtime and related warnings."""
+    changes = tuple(_with_wave_and_order(inputs, each) for each in plan.changes)
     staged = msgspec.structs.replace(plan, changes=changes)
     return msgspec.structs.replace(
         staged,
-        course=tuple(_course(staged, ground)),
-        losses=tuple(_losses(staged, ground)),
-        shortages=some(_memory_shortages(staged, ground)),
+        course=tuple(_describe_rollout(staged, inputs)),
+        losses=tuple(_describe_downtime(staged, inputs)),
+        shortages=some(_memory_shortages(staged, inputs)),
         notes=(
             *staged.notes,
-            *_unread(staged, ground),
-            *_hidden_by_secrets(staged, ground),
-            *_emulated(staged, ground),
+            *_too_old_devices(staged, inputs),
+            *_hidden_by_secrets(staged, inputs),
+            *_emulated(staged, inputs),
         ),
-        warnings=(
-            *_fresh_volumes(staged, ground),
-            *_unmounted_volumes(staged, ground),
-        ),
+        warnings=(*_fresh_volumes(staged, inputs), *_unmounted_volumes(staged, inputs)),
     )
 
 
-def _fresh_volumes(plan: Plan, ground: Ground) -> Iterator[str]:
-    """Yield where a second copy starts beside the one that has the image volumes."""
+def _fresh_volumes(plan: Plan, inputs: Ground) -> Iterator[str]:
+    """Warn where a new replica starts beside the one that holds the image volumes."""
     beside = {each.workload for each in plan.changes if each.order == "start-first"}
     for name in sorted(beside):
-        old = ground.old_image_volumes.get(name, ())
+        old = inputs.old_image_volumes.get(name, ())
         if paths := [
-            each for each in ground.image_volumes.get(name, ()) if each in old
+            each for each in inputs.image_volumes.get(name, ()) if each in old
         ]:
             yield (
-                f"{name}: the new copy starts beside the old one, so it gets a fresh "
-                f"volume for {few(paths)} (a VOLUME of its image). The old data stays "
-                "in `edgectl volumes`. To keep using it, deploy with order = "
-                '"stop-first" and a rolling or canary strategy; if it is not needed, '
+                f"{name}: the new replica starts beside the old one, so it gets a "
+                f"fresh volume for {few(paths)} (a VOLUME of its image). The old "
+                "data stays in `edgectl volumes`. To keep using it, deploy with order ="
+                ' "stop-first" and a rolling or canary strategy; if it is not needed, '
                 "add the path to `tmpfs`"
             )
 
 
-def _unmounted_volumes(plan: Plan, ground: Ground) -> Iterator[str]:
-    """Yield where a changed workload no longer mounts one of its image volumes."""
+def _unmounted_volumes(plan: Plan, inputs: Ground) -> Iterator[str]:
+    """Warn where a changed workload no longer mounts one of its image volumes."""
     changed = {each.workload for each in plan.changes if each.node}
-    for name in sorted(changed & ground.old_image_volumes.keys()):
-        new = ground.image_volumes.get(name, ())
+    for name in sorted(changed & inputs.old_image_volumes.keys()):
+        new = inputs.image_volumes.get(name, ())
         if paths := [
-            each for each in ground.old_image_volumes[name] if each not in new
+            each for each in inputs.old_image_volumes[name] if each not in new
         ]:
             yield (
                 f"{name}: the data in {few(paths)} (a VOLUME of its previous image) is "
@@ -170,26 +167,26 @@ def _unmounted_volumes(plan: Plan, ground: Ground) -> Iterator[str]:
             )
 
 
-def _unread(plan: Plan, ground: Ground) -> Iterator[str]:
-    """Yield which devices keep the version before: they cannot read this one."""
-    number, name = schemas.needed(ground.after)
-    there = {NodeName(each.node) for each in plan.changes if each.node == each.before}
+def _too_old_devices(plan: Plan, inputs: Ground) -> Iterator[str]:
+    """Yield a note on devices that are too old to read the new revision."""
+    number, name = schemas.needed(inputs.after)
+    unmoved = {NodeName(each.node) for each in plan.changes if each.node == each.before}
     old = [
         each
-        for each in sorted(there & ground.nodes.keys())
-        if 0 < ground.nodes[each].schema < number
+        for each in sorted(unmoved & inputs.nodes.keys())
+        if 0 < inputs.nodes[each].schema < number
     ]
     if old and plan.is_new_version:
-        why = f"the edge-node there is too old for `{name}`: upgrade it"
-        yield f"what {few(old)} runs stays at the version before: {why}"
+        why = f"edge-node there is too old for `{name}`: upgrade it"
+        yield f"{few(old)} will stay on the previous revision: {why}"
 
 
-def _hidden_by_secrets(plan: Plan, ground: Ground) -> Iterator[str]:
+def _hidden_by_secrets(plan: Plan, inputs: Ground) -> Iterator[str]:
     """Yield a warning where a device is too old to mount a secret file alone."""
-    for name, workload in sorted(ground.new.items()):
+    for name, workload in sorted(inputs.new.items()):
         paths = secret_files.needs_feature(workload)
-        there = {NodeName(each.node) for each in plan.changes if each.workload == name}
-        views = (ground.nodes[each] for each in sorted(there & ground.nodes.keys()))
+        hosts = {NodeName(each.node) for each in plan.changes if each.workload == name}
+        views = (inputs.nodes[each] for each in sorted(hosts & inputs.nodes.keys()))
         old = [
             each.name
             for each in views
@@ -203,11 +200,11 @@ def _hidden_by_secrets(plan: Plan, ground: Ground) -> Iterator[str]:
             )
 
 
-def _emulated(plan: Plan, ground: Ground) -> Iterator[str]:
-    """Yield where a virtual machine runs without the processor's help."""
-    for name in sorted(each.name for each in ground.after.workloads if each.disk):
-        there = {NodeName(each.node) for each in plan.changes if each.workload == name}
-        views = (ground.nodes[each] for each in sorted(there & ground.nodes.keys()))
+def _emulated(plan: Plan, inputs: Ground) -> Iterator[str]:
+    """Yield a note where a virtual machine would run without KVM acceleration."""
+    for name in sorted(each.name for each in inputs.after.workloads if each.disk):
+        hosts = {NodeName(each.node) for each in plan.changes if each.workload == name}
+        views = (inputs.nodes[each] for each in sorted(hosts & inputs.nodes.keys()))
         slow = [
             each.name for each in views if each.is_known and KVM not in each.devices
         ]
@@ -215,108 +212,109 @@ def _emulated(plan: Plan, ground: Ground) -> Iterator[str]:
             yield f"{name}: no {KVM} on {few(slow)}: it is emulated, and much slower"
 
 
-def _staged(ground: Ground, change: Change) -> Change:
-    is_kept = change.kind == "unchanged" and not _is_probed_anew(ground, change)
+def _with_wave_and_order(inputs: Ground, change: Change) -> Change:
+    is_kept = change.kind == "unchanged" and not _health_check_changed(inputs, change)
     if is_kept or change.kind == "removed":
         return change
-    wave, order, limits = 0, "", ground.limits
+    wave, order, limits = 0, "", inputs.limits
     if limits is not None:
-        wave = waves.wave_of(ground.after.name, limits, change.node) + 1
+        wave = waves.wave_of(inputs.after.name, limits, change.node) + 1
     if change.kind == "changed":
-        order = handover(ground.new[change.workload], ground.after.rollout).order
+        order = handover(inputs.new[change.workload], inputs.after.rollout).order
     return msgspec.structs.replace(change, wave=wave, order=order)
 
 
-def _is_probed_anew(ground: Ground, change: Change) -> bool:
-    """Return whether a container stays and has to prove itself by other probes."""
-    was = ground.was(change)
-    return was is not None and was.health != ground.new[change.workload].health
+def _health_check_changed(inputs: Ground, change: Change) -> bool:
+    """Return whether a kept container must pass a changed health check."""
+    current = inputs.was(change)
+    return current is not None and current.health != inputs.new[change.workload].health
 
 
-def _course(plan: Plan, ground: Ground) -> Iterator[str]:
-    """Yield the limits in a sentence, then each wave with its devices."""
-    limits, touched = ground.limits, [each for each in plan.changes if each.wave]
+def _describe_rollout(plan: Plan, inputs: Ground) -> Iterator[str]:
+    """Yield a summary of the rollout settings, then each wave with its devices."""
+    limits, touched = inputs.limits, [each for each in plan.changes if each.wave]
     if limits is None or not touched:
         return
-    yield f"{limits.strategy}, {_limits(limits)}; {_failing(limits, ground.after)}"
+    on_failure = _describe_on_failure(limits, inputs.after)
+    yield f"{limits.strategy}, {_describe_limits(limits)}; {on_failure}"
     for number, wave in enumerate(limits.waves, start=1):
         names = sorted({each.node for each in touched if each.wave == number})
-        whom = few(names) if names else "nobody yet"
-        yield f"wave {number} ({difference.wave(wave)}): {whom}"
+        devices = few(names) if names else "no devices yet"
+        yield f"wave {number} ({difference.wave(wave)}): {devices}"
 
 
-def _limits(limits: Rollout) -> str:
+def _describe_limits(limits: Rollout) -> str:
     alone = ", never two of one site" if limits.group_by == "site" else ""
     window = limits.window
     when = (
-        f"; begins only while its window is open ({window.opens}, {window.zone}, "
+        f"; starts only while its window is open ({window.opens}, {window.zone}, "
         f"for {units.duration(window.lasts)})"
         if window
         else ""
     )
-    count = f"at most {difference.limit(limits.max_unavailable)} away at a time{alone}"
+    count = f"at most {difference.limit(limits.max_unavailable)} unavailable{alone}"
     if strategies.of(limits.strategy).has_two_sets:
         kept = f"and {units.duration(limits.keep_for)} after it"
-        count = f"the old set runs on until the promote {kept}"
-    proof = f"each proves itself by {units.duration(limits.healthy_for)} of health"
+        count = f"old replicas run until promotion {kept}"
+    proof = f"each must stay healthy for {units.duration(limits.healthy_for)}"
     return f"{count}; {proof}{when}"
 
 
-def _failing(limits: Rollout, after: Deployment) -> str:
+def _describe_on_failure(limits: Rollout, after: Deployment) -> str:
     if limits.on_failure == "pause":
         return "pauses when one fails"
-    return f"all go back to version {after.fallback} when one fails"
+    return f"rolls back to revision {after.fallback} when one fails"
 
 
-def _losses(plan: Plan, ground: Ground) -> Iterator[str]:
+def _describe_downtime(plan: Plan, inputs: Ground) -> Iterator[str]:
     changed = Counter(each.workload for each in plan.changes if each.order)
     placed = Counter(each.workload for each in plan.changes if each.node)
     for name, count in sorted(changed.items()):
-        workload, limits = ground.new[name], ground.limits
-        unset = ground.unset(workload)
-        if unset and limits is None:  # the hub has no place for it, nor for the old one
+        workload, limits = inputs.new[name], inputs.limits
+        unset = inputs.unset(workload)
+        if unset and limits is None:  # the hub places neither new nor old replica
             yield f"{name}: stops now, and starts when {few(unset)} is set"
             continue
-        found = handover(workload, ground.after.rollout)
-        said = f"{name}: {found.order}, because {found.why}"
-        if found.order == "start-first":
-            yield f"{said}: nobody loses it{_beside(_peak(ground, name))}"
+        update = handover(workload, inputs.after.rollout)
+        prefix = f"{name}: {update.order}, because {update.why}"
+        if update.order == "start-first":
+            yield f"{prefix}: no downtime{_memory_note(_extra_memory(inputs, name))}"
             continue
-        at_once = _at_once(plan, limits, count)
+        at_once = _max_unavailable(plan, limits, count)
         if not at_once:
-            yield f"{said}: it is never replaced, for max_unavailable is 0"
+            yield f"{prefix}: it is never replaced, as max_unavailable is 0"
             continue
         serve = _serving(workload, placed[name], at_once)
-        yield f"{said}: each is away for about {_away(workload)}{serve}"
+        yield f"{prefix}: each is down for about {_format_downtime(workload)}{serve}"
 
 
-def _away(workload: Workload) -> str:
+def _format_downtime(workload: Workload) -> str:
     stop, start = units.span(workload.stop_after), units.span(starting(workload))
-    parts = f"{stop} to stop at most, {start} to start"
+    parts = f"up to {stop} to stop, {start} to start"
     return f"{units.span(gap(workload))} (an estimate: {parts})"
 
 
-def _peak(ground: Ground, name: str) -> int:
-    """Return the memory that is needed beside what stays, in bytes.
+def _extra_memory(inputs: Ground, name: str) -> int:
+    """Return the extra bytes of memory needed while old and new replicas both run.
 
-    Of a blue-green rollout it is the old copy's: the new one is there to stay.
+    In a blue-green rollout this is the old replica's, as the new one is permanent.
     """
-    limits, new = ground.limits, ground.new[name]
-    is_kept = limits is not None and strategies.of(limits.strategy).has_two_sets
-    return (ground.old.get(name, new) if is_kept else new).reserved
+    limits, new = inputs.limits, inputs.new[name]
+    is_blue_green = limits is not None and strategies.of(limits.strategy).has_two_sets
+    return (inputs.old.get(name, new) if is_blue_green else new).reserved
 
 
-def _beside(memory: int) -> str:
-    more = f"; {units.size(memory)} more memory on its device" if memory else ""
-    return f"{more} while both run" if more else ""
+def _memory_note(memory: int) -> str:
+    note = f"; {units.size(memory)} more memory on its device while both run"
+    return note if memory else ""
 
 
-def _at_once(plan: Plan, limits: Rollout | None, count: int) -> int:
-    """Return how many of ``count`` replicas may be away at once."""
+def _max_unavailable(plan: Plan, limits: Rollout | None, count: int) -> int:
+    """Return how many of ``count`` replicas may be unavailable at once."""
     if limits is None:
         return count
-    units_of_it = sum(bool(each.node) for each in plan.changes)
-    return min(count, waves.allowed(limits.max_unavailable, units_of_it))
+    replicas = sum(bool(each.node) for each in plan.changes)
+    return min(count, waves.allowed(limits.max_unavailable, replicas))
 
 
 def _serving(workload: Workload, placed: int, at_once: int) -> str:
@@ -325,33 +323,33 @@ def _serving(workload: Workload, placed: int, at_once: int) -> str:
         return f", {at_once} of {placed} {what} at a time"
     left = placed - at_once
     if left <= 0:
-        return "; nobody else serves meanwhile"
+        return "; no other replica serves meanwhile"
     return f"; {left} of {placed} serve meanwhile"
 
 
-def _memory_shortages(plan: Plan, ground: Ground) -> Iterator[str]:
-    """Yield where two copies at once are promised more memory than there is."""
+def _memory_shortages(plan: Plan, inputs: Ground) -> Iterator[str]:
+    """Yield the devices that lack the memory to run old and new replica together."""
     promised: Counter[str] = Counter()
-    for held in ground.others.values():
+    for held in inputs.others.values():
         promised[held.node] += held.workload.reserved
-    for each in plan.changes:
-        if each.node:
-            promised[each.node] += ground.new[each.workload].reserved
-    for each in plan.changes:
-        node = ground.nodes.get(NodeName(each.node))
-        if each.order != "start-first" or node is None or not node.memory:
+    for change in plan.changes:
+        if change.node:
+            promised[change.node] += inputs.new[change.workload].reserved
+    for change in plan.changes:
+        node = inputs.nodes.get(NodeName(change.node))
+        if change.order != "start-first" or node is None or not node.memory:
             continue
-        memory = _peak(ground, each.workload)
-        room = node.memory - SYSTEM_RESERVE - promised[each.node]
+        memory = _extra_memory(inputs, change.workload)
+        room = node.memory - SYSTEM_RESERVE - promised[change.node]
         if memory > max(room, 0):
             yield (
-                f"{each.node} has {units.about(max(room, 0))} of memory to promise, a "
-                f"second {replica_of(each.slot)} needs {units.about(memory)}"
+                f"{change.node} has {units.about(max(room, 0))} of unreserved memory, "
+                f"a second {replica_of(change.slot)} needs {units.about(memory)}"
             )
 
 
 def some(sentences: Iterable[str]) -> tuple[str, ...]:
-    """Return the first sentences, and how many more there are, one for each device."""
-    found = list(sentences)
-    more = len(found) - SHORT_MAX
-    return (*found[:SHORT_MAX], *([f"and {more} more devices"] if more > 0 else []))
+    """Return the first few per-device lines, and a count of the remaining devices."""
+    lines = list(sentences)
+    more = len(lines) - SHORT_MAX
+    return (*lines[:SHORT_MAX], *([f"and {more} more devices"] if more > 0 else []))

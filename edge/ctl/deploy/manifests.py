@@ -1,4 +1,4 @@
-"""From a manifest that somebody wrote to a deploy that is drafted."""
+"""Loads a manifest or Compose file and turns it into a planned deploy."""
 
 import re
 import sys
@@ -31,45 +31,41 @@ if TYPE_CHECKING:
     from edge.compose.project import Converted
 
 SIZE_MAX = 1024 * 1024
-"""Largest file that is read, in bytes; the parsers have lower limits of their own."""
+"""The largest file that is read; the parsers have lower limits of their own."""
 TOO_LARGE = f"it is larger than {SIZE_MAX} bytes"
 SEEN_MAX = 100
-"""Files of a folder that are looked at; so many are no configuration."""
+"""A mounted folder with this many files is not configuration, so listing stops."""
 STDIN = "stdin"
 SERVICES = re.compile(r"^services[ \t]*:", re.MULTILINE)
 YAML = frozenset({".yaml", ".yml"})
-"""How names of Compose files end."""
 
 
-def read(path: Path, picked: Picked = ALL) -> Manifest:
-    """Return what a manifest or Compose file says; raise what reading it raises.
-
-    ``-`` is what comes on stdin, as for most programs.
-    """
+def read(path: Path, options: Picked = ALL) -> Manifest:
+    """Load a manifest or Compose file; the path ``-`` means stdin."""
     text, file = _text(path)
     if is_compose(file, text):
-        from edge.ctl.compose import reading  # with a parser of YAML: 50 ms
+        from edge.ctl.compose import reading  # imports the YAML parser: 50 ms
 
-        return reading.read(text, file, Beside(file, Path()), picked)
-    if picked.profiles or picked.without:
-        problem = "cannot pick from a manifest: --profile and --without"
+        return reading.read(text, file, Beside(file, Path()), options)
+    if options.profiles or options.without:
+        problem = "cannot select services in a manifest: --profile and --without"
         raise ManifestError(f"{problem} are for Compose files", file=file)
-    written = manifest.parse(text, file=file)
-    if picked.node:
-        written = manifest.bound(written, picked.node, text)
-    return manifest.with_files(written, Beside(file).read)
+    parsed = manifest.parse(text, file=file)
+    if options.node:
+        parsed = manifest.bound(parsed, options.node, text)
+    return manifest.with_files(parsed, Beside(file).read)
 
 
-def converted(path: Path, picked: Picked) -> "Converted":
-    """Return the manifest for a Compose file, and what is to be said of it."""
+def converted(path: Path, options: Picked) -> "Converted":
+    """Convert a Compose file, and return the manifest with its notices."""
     from edge.ctl.compose import reading
 
     text, file = _text(path)
-    return reading.convert(text, file, Beside(file, Path()), picked)
+    return reading.convert(text, file, Beside(file, Path()), options)
 
 
 def is_compose(file: str, text: str) -> bool:
-    """Return whether a file is no manifest but Compose's, by its name or its text."""
+    """Return whether a file is a Compose file, by its suffix or else its content."""
     name = Path(file)
     if name.suffix in YAML or name.suffix == ".toml":
         return name.suffix in YAML
@@ -87,116 +83,124 @@ def _text(path: Path) -> tuple[str, str]:
 
 
 class Beside:
-    """The folder of a manifest or Compose file, and nothing outside of it."""
+    """Reads files in the folder of a manifest or Compose file, and nowhere else."""
 
     def __init__(self, file: str, start: Path | None = None) -> None:
-        """Take a file's name; others are seen from its folder, or from ``start``."""
+        """Resolve paths relative to ``start``, by default the folder of ``file``."""
         self._folder = Path(file).parent
         self._start = start or self._folder
 
     def read(self, name: str) -> bytes:
         """Return a whole file; raise `OSError`, with `EFBIG` if it is too large."""
-        with self._inside(name).open("rb") as file:
+        with self._resolve(name).open("rb") as file:
             content = file.read(SIZE_MAX + 1)
         if len(content) > SIZE_MAX:
             raise OSError(EFBIG, f"{TOO_LARGE}; shorten it, or put it into an image")
         return content
 
     def sizes(self, name: str) -> Mapping[str, int] | None:
-        """Return the files in a folder with their sizes, at most `SEEN_MAX`."""
-        whole = self._inside(name)
-        if not whole.exists():
+        """Return the files in a folder with their sizes, at most `MAX_LISTED_FILES`."""
+        path = self._resolve(name)
+        if not path.exists():
             return None
-        if whole.is_file():
-            return {"": whole.stat().st_size}
-        found = (each for each in whole.rglob("*") if each.is_file())
+        if path.is_file():
+            return {"": path.stat().st_size}
+        files = (each for each in path.rglob("*") if each.is_file())
         return {
-            str(each.relative_to(whole)): each.stat().st_size
-            for each in islice(found, SEEN_MAX)
+            str(each.relative_to(path)): each.stat().st_size
+            for each in islice(files, SEEN_MAX)
         }
 
-    def _inside(self, name: str) -> Path:
+    def _resolve(self, name: str) -> Path:
         try:
-            whole = (self._start / name).resolve()
-        except (ValueError, RuntimeError) as error:  # a NUL; links in a circle
-            raise OSError(EINVAL, "no file can have this path") from error
-        if not whole.is_relative_to(self._folder.resolve()):
+            path = (self._start / name).resolve()
+        except (
+            ValueError,
+            RuntimeError,
+        ) as error:  # a NUL character, or a symlink loop
+            raise OSError(EINVAL, "invalid path") from error
+        if not path.is_relative_to(self._folder.resolve()):
             raise PermissionError(EACCES, "it is not in the folder of the manifest")
-        return whole
+        return path
 
 
 def drafted(
     opened: Fleet,
     file: Path,
-    picked: Picked = ALL,
+    options: Picked = ALL,
     *,
     is_dry: bool,
     is_yes: bool = False,
 ) -> Draft:
-    """Read, resolve and place a manifest; the registry and the hub work meanwhile."""
-    written = read(file, picked)
-    asked = Images(opened, written)
-    templates = [each.template for each in written.workloads]
-    rows = drafting.learn(opened, written.name, templates)
-    words: tuple[Node, ...] = ()
-    if picked.node:
-        from edge.ctl.secrets import newcomers  # seldom
+    """Load, resolve and plan a manifest; registry and hub are queried in parallel."""
+    parsed = read(file, options)
+    lookup = Images(opened, parsed)
+    templates = [each.template for each in parsed.workloads]
+    rows = drafting.learn(opened, parsed.name, templates)
+    approvals: tuple[Node, ...] = ()
+    if options.node:
+        from edge.ctl.secrets import newcomers  # rarely needed
 
-        rows = replace(rows, labels={picked.node: {NODE_LABEL: picked.node}})
-        words = newcomers.label_approvals(opened, rows, is_yes=is_yes or is_dry)
-    made = content(written, asked.workloads(rows.nodes), asked.declared_volumes)
-    found = drafted_content(opened, made, rows, is_dry=is_dry, is_yes=is_yes)
-    found.handout.documents[:0] = words
-    return found
+        rows = replace(rows, labels={options.node: {NODE_LABEL: options.node}})
+        approvals = newcomers.label_approvals(opened, rows, is_yes=is_yes or is_dry)
+    request = content(parsed, lookup.workloads(rows.nodes), lookup.declared_volumes)
+    draft = drafted_content(opened, request, rows, is_dry=is_dry, is_yes=is_yes)
+    draft.handout.documents[:0] = approvals
+    return draft
 
 
 def drafted_content(
-    opened: Fleet, made: Content, rows: Rows, *, is_dry: bool, is_yes: bool
+    opened: Fleet, request: Content, rows: Rows, *, is_dry: bool, is_yes: bool
 ) -> Draft:
     """Draft a deploy, with the secrets that come from a Compose file."""
-    made = _deliverable(opened, made, rows, is_dry=is_dry, is_yes=is_yes)
-    found = drafting.draft(opened, made, rows, is_dry=is_dry, is_yes=is_yes)
-    return replace(found, changed_secrets=_changed_secrets(opened, made, is_dry=is_dry))
-
-
-def content(
-    written: Manifest,
-    workloads: tuple[Workload, ...],
-    declared_volumes: images.VolumePaths,
-    of: str = "",
-) -> Content:
-    """Return what a manifest has run, with its images found; ``of`` is its set."""
-    return Content(
-        name=written.name,
-        workloads=workloads,
-        declared_volumes=declared_volumes,
-        stage=lambda made, fleet, back: rollout_limits.staged(
-            made, written, fleet, back
-        ),
-        refused=lambda found: manifest.port_error(written, *found),
-        together=written.together,
-        default_failover=frozenset(
-            each.name for each in written.workloads if each.has_default_failover
-        ),
-        set=of,
-        given=written.given,
-        optional_secrets=written.optional_secrets,
-        is_compose=written.section != "workload",
+    request = _apply_fallback(opened, request, rows, is_dry=is_dry, is_yes=is_yes)
+    draft = drafting.draft(opened, request, rows, is_dry=is_dry, is_yes=is_yes)
+    return replace(
+        draft, changed_secrets=_changed_secrets(opened, request, is_dry=is_dry)
     )
 
 
-def _deliverable(
-    opened: Fleet, made: Content, rows: Rows, *, is_dry: bool, is_yes: bool
+def content(
+    parsed: Manifest,
+    workloads: tuple[Workload, ...],
+    declared_volumes: images.VolumePaths,
+    set_name: str = "",
 ) -> Content:
-    """Return the content without the optional secrets that its devices cannot take.
+    """Return the deploy request for a manifest whose images are resolved."""
+    return Content(
+        name=parsed.name,
+        workloads=workloads,
+        declared_volumes=declared_volumes,
+        stage=lambda deployment, devices, fallback: rollout_limits.staged(
+            deployment, parsed, devices, fallback
+        ),
+        refused=lambda conflict: manifest.port_error(parsed, *conflict),
+        together=parsed.together,
+        default_failover=frozenset(
+            each.name for each in parsed.workloads if each.has_default_failover
+        ),
+        set=set_name,
+        given=parsed.given,
+        optional_secrets=parsed.optional_secrets,
+        is_compose=parsed.section != "workload",
+    )
+
+
+def _apply_fallback(
+    opened: Fleet, request: Content, rows: Rows, *, is_dry: bool, is_yes: bool
+) -> Content:
+    """Return the request without the optional secrets that its devices cannot take.
 
     Prints a warning for each of them.
     """
-    if not made.optional_secrets:
-        return made
+    if not request.optional_secrets:
+        return request
     from edge.ctl.deploy import plaintext  # only for some Compose files
 
-    before, scope = opened.ledger.deployments.get(made.name), opened.scope_of(made.name)
+    before, scope = (
+        opened.ledger.deployments.get(request.name),
+        opened.scope_of(request.name),
+    )
     # The plan of a first deploy assumes approval, as it does for all other secrets.
     can_approve = is_yes or sys.stdin.isatty() or (is_dry and before is None)
     devices = holders.sort_devices(opened, rows, lambda _: False)
@@ -215,32 +219,37 @@ def _deliverable(
         unapproved=frozenset(row.name for row in rows.nodes) - approved,
     )
     sealed = plaintext.SealedContent(
-        name=made.name,
-        workloads=made.workloads,
-        together=made.together,
-        given=made.given,
-        optional_secrets=made.optional_secrets,
+        name=request.name,
+        workloads=request.workloads,
+        together=request.together,
+        given=request.given,
+        optional_secrets=request.optional_secrets,
     )
     chosen, warnings = plaintext.fall_back(sealed, before, targets)
     for warning in warnings:
         terminal.tell(warning)
-    return replace(made, workloads=chosen.workloads)
+    return replace(request, workloads=chosen.workloads)
 
 
-def _changed_secrets(opened: Fleet, made: Content, *, is_dry: bool) -> tuple[str, ...]:
+def _changed_secrets(
+    opened: Fleet, request: Content, *, is_dry: bool
+) -> tuple[str, ...]:
     """Return the full names of the secrets that a Compose file gives a new value.
 
     A new value needs no new revision, so a plan does not show it. Comparing needs the
     operator's key, and a dry run does not ask for its passphrase.
     """
-    used = {name for workload in made.workloads for name in workload.secrets}
-    given = {f"{made.name}/{name}": made.given[name] for name in used & {*made.given}}
+    used = {name for workload in request.workloads for name in workload.secrets}
+    given = {
+        f"{request.name}/{name}": request.given[name]
+        for name in used & {*request.given}
+    }
     sealed = sorted(given.keys() & opened.boxes.keys())
     if not sealed:
         return ()
     if is_dry and not opened.signs_unasked:
-        problem = f"{made.name}: the values of its secrets were not compared"
-        terminal.tell(f"{problem}; run `edgectl key unlock` first")
+        problem = f"{request.name}: the values of its secrets were not compared"
+        terminal.tell(f"warning: {problem}; run `edgectl key unlock` first")
         return ()
     changed = []
     for name in sealed:
@@ -253,10 +262,10 @@ def _changed_secrets(opened: Fleet, made: Content, *, is_dry: bool) -> tuple[str
 
 
 def priced(opened: Fleet, draft: Draft) -> Plan:
-    """Ask the registries how much is to be fetched; a first version fetches all."""
+    """Add download sizes from the registries to the plan, except on a first deploy."""
     if draft.before is None:
         return draft.plan
-    from edge.ctl.deploy import pulls  # which only a plan tells of
+    from edge.ctl.deploy import pulls  # only `edgectl plan` needs it
 
     wanted = pulls.images(draft.plan, draft.ground)
     sizes = images.desk(opened).layers(wanted, {})

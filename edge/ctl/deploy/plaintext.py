@@ -1,10 +1,10 @@
-"""Fall back to plain text for Compose credentials that a device cannot take sealed.
+"""Falls back to plain text for Compose credentials that a device cannot take sealed.
 
 Earlier releases signed these values in plain text, so their workloads run on devices
-that nobody approved for secrets, and on an edge-node that would hide the folder of a
+that are not approved for secrets, and on an edge-node that would hide the folder of a
 sealed file. Such a workload keeps running, with a warning. A value that the earlier
-revision has sealed never falls back: the hub reports what devices support, and must
-not be able to expose a secret that way.
+revision has sealed never falls back: the hub reports what devices support, and must not
+be able to expose a secret that way.
 """
 
 from collections.abc import Collection, Iterator, Mapping
@@ -22,7 +22,7 @@ from edge.placement import Held, NodeView, values
 
 
 class SealedContent(Struct, frozen=True, kw_only=True):
-    """The fields of `edge.ctl.deploy.drafting.Content` that the decision needs."""
+    """The fields of a `DeployRequest` that the plain-text fallback needs."""
 
     name: str
     workloads: tuple[Workload, ...]
@@ -127,7 +127,7 @@ def _obstacle(hosts: set[str], targets: Targets) -> str:
         problem = f"sealing needs a newer edge-node on {outdated}, and a current hub"
         return f"{problem}; upgrade, then deploy again"
     if unapproved := few(sorted(hosts & targets.unapproved)):
-        problem = f"nobody approved {unapproved} for secrets"
+        problem = f"no operator approved {unapproved} for secrets"
         return f"{problem}; run `edgectl node approve`, then deploy again"
     return ""
 

@@ -1,10 +1,11 @@
-"""What a deploy would change, slot by slot, before anyone signs it.
+"""The plan of a deploy: what would change for each replica slot.
 
-- *new* has no place yet, *moved* leaves its device, *changed* gets a new container
-  where it is, *unchanged* keeps its container, *removed* ends. Which containers are
-  kept is the device's own rule (`edge.rollout.replacement`).
-- What cannot be placed says why, for each device. A workload none of whose replicas
-  can be placed is `hopeless`: it is refused before anything is signed.
+- A *new* slot is not placed yet, a *moved* one changes device, a *changed* one gets a
+  new container on the same device, an *unchanged* one keeps its container, and a
+  *removed* one stops. `edge.rollout.replacement` decides which containers are kept, as
+  on the device.
+- A slot that cannot be scheduled has a reason for each device. A workload with no
+  schedulable replica is listed in `hopeless`, and rejected before signing.
 """
 
 from collections.abc import Callable, Iterable, Mapping
@@ -27,7 +28,7 @@ Kind = Literal["new", "moved", "changed", "unchanged", "removed"]
 
 
 class Change(msgspec.Struct, frozen=True, kw_only=True):
-    """One slot before and after; ``node`` is where it will be, "" when removed."""
+    """The planned change of one slot; ``node`` is its new device, "" if removed."""
 
     slot: Slot
     workload: str
@@ -35,15 +36,15 @@ class Change(msgspec.Struct, frozen=True, kw_only=True):
     node: str
     before: str = ""
     wave: int = 0
-    """Counted from 1; 0 where no rollout says when, and where nothing happens."""
+    """The rollout wave, counted from 1; 0 without a rollout or without a change."""
     order: Literal["", "start-first", "stop-first"] = ""
-    """How what runs on the device is replaced; "" where nothing is."""
+    """The order in which the container is replaced; "" if it is not replaced."""
     pull: int | None = None
-    """Bytes to fetch for it, compressed; None where nobody knows."""
+    """Compressed bytes to download; None if unknown."""
 
 
 class Call(msgspec.Struct, frozen=True, kw_only=True):
-    """Who may call a service, at these of its ports, or no longer may."""
+    """A caller's permission to reach some ports of a service, and how it changes."""
 
     caller: str
     """``reports/daily``, or ``shop/*`` for all of a deployment."""
@@ -54,43 +55,43 @@ class Call(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Plan(msgspec.Struct, frozen=True, kw_only=True):
-    """Everything `edgectl plan` says."""
+    """Everything that `edgectl plan` shows; most field names are keys of its JSON."""
 
     name: str
     version: int
-    """The number the deploy would sign; the one it has when nothing changes."""
+    """The revision to be signed, or the current one if nothing changes."""
     is_new_version: bool
     changes: tuple[Change, ...]
     unplaced: tuple[str, ...] = ()
-    """Sentences, one for each slot or ``every`` workload without a place."""
+    """The reason for each slot or ``every`` workload that cannot be scheduled."""
     hopeless: tuple[str, ...] = ()
     """Workloads that would run nowhere."""
     weakenings: tuple[str, ...] = ()
     new_weakenings: tuple[str, ...] = ()
-    """Those the version before did not have."""
+    """The security warnings that the previous revision did not have."""
     notes: tuple[str, ...] = ()
     warnings: tuple[str, ...] = ()
-    """Sentences about data that a new container will not have."""
+    """Warnings about data that a new container will not have."""
     secrets: tuple[str, ...] = ()
-    """Sentences about secrets that stand in the way."""
+    """Notes on missing secrets and on secrets that will be sealed."""
     prospects: tuple[str, ...] = ()
-    """Sentences about what happens to each workload when a device is lost."""
+    """How each workload fails over when a device goes down."""
     voters: tuple[str, ...] = ()
-    """Sentences about sites whose first voters are signed along."""
+    """Notes on sites whose initial voters are signed with this deploy."""
     calls: tuple[Call, ...] = ()
-    """Who may call whom, and what changes about it."""
+    """The allowed service calls, and how they change."""
     call_notes: tuple[str, ...] = ()
-    """Sentences about calls that will not go where one may expect."""
+    """Notes on service calls that may not behave as expected."""
     parts: tuple[Part, ...] = ()
-    """What the manifest says otherwise than what is signed now."""
+    """The field-by-field diff against the current revision."""
     course: tuple[str, ...] = ()
-    """Sentences about the waves it goes through."""
+    """A description of the rollout and its waves."""
     losses: tuple[str, ...] = ()
-    """Sentences about who is without service meanwhile, and for how long."""
+    """The expected downtime of each workload."""
     pulls: tuple[str, ...] = ()
-    """Sentences about what has to be fetched."""
+    """The expected image downloads."""
     shortages: tuple[str, ...] = ()
-    """Sentences about devices that may have too little room for it."""
+    """Devices that may have too little memory or disk space."""
 
 
 def make(
@@ -100,13 +101,13 @@ def make(
     where: Mapping[Slot, NodeName],
     runs: Mapping[Slot, Workload] = NOTHING,
 ) -> Plan:
-    """Return the plan; ``where`` is where the deployment's slots are now.
+    """Return the plan; ``where`` is the current device of each slot.
 
-    ``runs`` is what slots run that are not at the version before: those that went back.
+    ``runs`` has the workloads of slots that rolled back from the previous revision.
     """
     old = {each.name: each for each in before.workloads} if before else {}
-    weak = _sentences(after.workloads, manifest.weakenings)
-    said = {name: set(manifest.weakenings(each)) for name, each in old.items()}
+    security_warnings = _grouped_by_text(after.workloads, manifest.weakenings)
+    earlier = {name: set(manifest.weakenings(each)) for name, each in old.items()}
     return Plan(
         name=after.name,
         version=after.version,
@@ -123,23 +124,25 @@ def make(
             *(placement.explain(each) for each in placed.unplaced),
             *(placement.explain(each) for each in placed.unmatched),
         ),
-        hopeless=_hopeless(after, placed),
-        weakenings=weak,
-        new_weakenings=_sentences(after.workloads, lambda e: _new(e, said)),
-        notes=_sentences(after.workloads, manifest.notes),
+        hopeless=_unschedulable_workloads(after, placed),
+        weakenings=security_warnings,
+        new_weakenings=_grouped_by_text(
+            after.workloads, lambda e: _new_weakenings(e, earlier)
+        ),
+        notes=_grouped_by_text(after.workloads, manifest.notes),
         parts=difference.between(before, after),
     )
 
 
 def is_same(before: Deployment | None, after: Deployment) -> bool:
-    """Return whether a new version would say what the one before says."""
+    """Return whether a new revision would be equivalent to the previous one."""
     if before is None or not rollout_limits.is_alike(before.rollout, after.rollout):
         return False
-    said, says = (
+    old, new = (
         (each.workloads, each.together, each.scope, each.set)
         for each in (before, after)
     )
-    return said == says
+    return old == new
 
 
 def _changes(
@@ -154,7 +157,7 @@ def _changes(
         workload = workload_of(slot)
         node, now = placed.places.get(slot, ""), where.get(slot, "")
         if not node and slot in unplaced:
-            continue  # it is said why, where it matters
+            continue  # explained in `unplaced`
         yield Change(
             slot=slot,
             workload=workload,
@@ -165,7 +168,7 @@ def _changes(
 
 
 def _is_kept(old: Workload | None, new: Workload | None) -> bool:
-    """Return whether a device keeps the container that it has of a slot."""
+    """Return whether a device keeps its existing container for a slot."""
     if old is None or new is None:
         return False
     return old is new or replacement.is_kept(old, new)
@@ -181,7 +184,7 @@ def _kind(node: str, now: str, *, is_same: bool) -> Kind:
     return "unchanged" if is_same else "changed"
 
 
-def _hopeless(after: Deployment, placed: Placement) -> tuple[str, ...]:
+def _unschedulable_workloads(after: Deployment, placed: Placement) -> tuple[str, ...]:
     running = {workload_of(slot) for slot in placed.places}
     running |= {workload_of(each.slot) for each in placed.unplaced if each.waits_for}
     return tuple(
@@ -191,18 +194,20 @@ def _hopeless(after: Deployment, placed: Placement) -> tuple[str, ...]:
     )
 
 
-def _new(workload: Workload, said: Mapping[str, set[str]]) -> tuple[str, ...]:
-    """Return what is weaker in a workload, and was not before."""
-    known = said.get(workload.name, set())
+def _new_weakenings(
+    workload: Workload, earlier: Mapping[str, set[str]]
+) -> tuple[str, ...]:
+    """Return the security warnings that the workload did not have before."""
+    known = earlier.get(workload.name, set())
     return tuple(each for each in manifest.weakenings(workload) if each not in known)
 
 
-def _sentences(
-    workloads: Iterable[Workload], say: Callable[[Workload], tuple[str, ...]]
+def _grouped_by_text(
+    workloads: Iterable[Workload], describe: Callable[[Workload], tuple[str, ...]]
 ) -> tuple[str, ...]:
-    """Return what is to be said of workloads, each sentence once."""
-    found: dict[str, list[str]] = {}
+    """Return each distinct text once, prefixed with the workloads it applies to."""
+    names_by_text: dict[str, list[str]] = {}
     for workload in workloads:
-        for sentence in say(workload):
-            found.setdefault(sentence, []).append(workload.name)
-    return tuple(f"{', '.join(names)}: {each}" for each, names in found.items())
+        for sentence in describe(workload):
+            names_by_text.setdefault(sentence, []).append(workload.name)
+    return tuple(f"{', '.join(names)}: {each}" for each, names in names_by_text.items())

@@ -1,4 +1,4 @@
-"""A plan and a difference as people and programs read them."""
+"""Formats a deploy plan and its diff as text and as JSON."""
 
 from collections.abc import Iterable, Iterator
 from typing import Any
@@ -12,16 +12,7 @@ from edge.names import replica_of
 
 MARKS = {"new": "+", "moved": ">", "changed": "~", "unchanged": "=", "removed": "-"}
 PART_MARKS = {"added": "+", "removed": "-", "changed": "~"}
-CHANGE_FIELDS = (
-    "slot",
-    "workload",
-    "kind",
-    "node",
-    "before",
-    "wave",
-    "order",
-    "pull",
-)
+CHANGE_FIELDS = ("slot", "workload", "kind", "node", "before", "wave", "order", "pull")
 CALL_FIELDS = ("caller", "service", "ports", "kind")
 SENTENCES = ("course", "losses", "pulls", "shortages")
 PLAN_FIELDS = (
@@ -39,45 +30,43 @@ PLAN_FIELDS = (
 )
 
 
-def plan(made: Plan) -> str:
-    """Return a plan for people: what changes, what cannot be, what to know."""
-    lines = [_title(made), *_parts(made.parts), *map(_change, made.changes)]
-    lines += [f"  ! {each}" for each in (*made.unplaced, *made.secrets)]
-    lines += [f"  rollout: {each}" for each in made.course]
-    lines += [f"  service: {each}" for each in made.losses]
-    lines += [f"  to fetch: {each}" for each in made.pulls]
-    lines += [f"  short of room: {each}" for each in made.shortages]
-    lines += [f"  {each}" for each in calls.sentences(made.calls, made.name)]
-    lines += [f"  weaker than usual: {each}" for each in made.weakenings]
-    lines += [f"  note: {each}" for each in (*made.notes, *made.call_notes)]
-    lines += [f"  warning: {each}" for each in made.warnings]
-    lines += outlook(made)
+def plan(plan: Plan) -> str:
+    """Format a plan: its changes, problems, notes and warnings."""
+    lines = [_title(plan), *_parts(plan.parts), *map(_change, plan.changes)]
+    lines += [f"  ! {each}" for each in (*plan.unplaced, *plan.secrets)]
+    lines += [f"  rollout: {each}" for each in plan.course]
+    lines += [f"  downtime: {each}" for each in plan.losses]
+    lines += [f"  download: {each}" for each in plan.pulls]
+    lines += [f"  warning: {each}" for each in plan.shortages]
+    lines += [f"  {each}" for each in calls.sentences(plan.calls, plan.name)]
+    lines += [f"  warning: {each}" for each in plan.weakenings]
+    lines += [f"  note: {each}" for each in (*plan.notes, *plan.call_notes)]
+    lines += [f"  warning: {each}" for each in plan.warnings]
+    lines += [f"  {each}" for each in outlook(plan)]
     return "\n".join(lines)
 
 
-def plan_json(made: Plan) -> dict[str, Any]:
-    """Return a plan for programs."""
-    changes = [picked(each, CHANGE_FIELDS) for each in made.changes]
-    said = {**picked(made, PLAN_FIELDS), **picked(made, SENTENCES)}
-    said["notes"] = (*made.notes, *made.call_notes)
-    said["calls"] = [picked(each, CALL_FIELDS) for each in made.calls]
-    return {**said, "changes": changes, "parts": diff_json(made)["parts"]}
+def plan_json(plan: Plan) -> dict[str, Any]:
+    changes = [picked(each, CHANGE_FIELDS) for each in plan.changes]
+    result = {**picked(plan, PLAN_FIELDS), **picked(plan, SENTENCES)}
+    result["notes"] = (*plan.notes, *plan.call_notes)
+    result["calls"] = [picked(each, CALL_FIELDS) for each in plan.calls]
+    return {**result, "changes": changes, "parts": diff_json(plan)["parts"]}
 
 
-def diff(made: Plan) -> str:
-    """Return for people what the manifest says otherwise than what is signed now."""
-    return "\n".join((_title(made), *_parts(made.parts)))
+def diff(plan: Plan) -> str:
+    """Format the fields in which the manifest differs from the current revision."""
+    return "\n".join((_title(plan), *_parts(plan.parts)))
 
 
-def diff_json(made: Plan) -> dict[str, Any]:
-    """Return the same for programs."""
-    parts = [picked(each, ("name", "kind", "fields")) for each in made.parts]
-    return {**picked(made, ("name", "version", "is_new_version")), "parts": parts}
+def diff_json(plan: Plan) -> dict[str, Any]:
+    parts = [picked(each, ("name", "kind", "fields")) for each in plan.parts]
+    return {**picked(plan, ("name", "version", "is_new_version")), "parts": parts}
 
 
-def _title(made: Plan) -> str:
-    version = "new version" if made.is_new_version else "unchanged, version"
-    return f"{made.name}: {version} {made.version}"
+def _title(plan: Plan) -> str:
+    version = "new revision" if plan.is_new_version else "unchanged, revision"
+    return f"{plan.name}: {version} {plan.version}"
 
 
 def _parts(parts: Iterable[Part]) -> Iterator[str]:
@@ -86,42 +75,43 @@ def _parts(parts: Iterable[Part]) -> Iterator[str]:
         yield from (f"      {_field(each)}" for each in part.fields)
 
 
-def _field(found: Field) -> str:
-    if not found.before:
-        return f"+ {found.path}: {found.after}"
-    if not found.after:
-        return f"- {found.path}: {found.before}"
-    return f"~ {found.path}: {found.before} → {found.after}"
+def _field(field: Field) -> str:
+    if not field.before:
+        return f"+ {field.path}: {field.after}"
+    if not field.after:
+        return f"- {field.path}: {field.before}"
+    return f"~ {field.path}: {field.before} → {field.after}"
 
 
-def _change(found: Change) -> str:
+def _change(change: Change) -> str:
     line = (
-        f"  {MARKS[found.kind]} {found.kind:9} {replica_of(found.slot):20}"
-        f" {_way(found.before, found.node)}"
+        f"  {MARKS[change.kind]} {change.kind:9} {replica_of(change.slot):20}"
+        f" {_location(change.before, change.node)}"
     )
-    how = ", ".join(_how(found))
+    how = ", ".join(_details(change))
     return f"{line}  {how}" if how else line
 
 
-def _how(found: Change) -> Iterator[str]:
-    """Yield when and how a replica changes, as far as there is something to say."""
-    if found.wave:
-        yield f"wave {found.wave}"
-    if found.order:
-        yield found.order
-    if found.pull:
-        yield f"fetches {units.about(found.pull)}"
+def _details(change: Change) -> Iterator[str]:
+    """Yield the wave, update order and download size of a change, where known."""
+    if change.wave:
+        yield f"wave {change.wave}"
+    if change.order:
+        yield change.order
+    if change.pull:
+        yield f"downloads {units.about(change.pull)}"
 
 
-def _way(before: str, node: str) -> str:
+def _location(before: str, node: str) -> str:
     if before and node and before != node:
         return f"{before} → {node}"
     return f"on {node or before}"
 
 
 def outlook(made: Plan) -> list[str]:
-    """Return what a lost device means, and who votes on it from now on."""
-    return [
-        *(f"  voters: {each}" for each in made.voters),
-        *(f"  failover: {each}" for each in made.prospects),
-    ]
+    """Return lines on new voters and on failover; each warning gets its own line."""
+    lines = [f"voters: {each}" for each in made.voters]
+    for prediction in made.prospects:
+        text, separator, warning = prediction.partition("; warning: ")
+        lines += [text, f"warning: {warning}"] if separator else [text]
+    return lines

@@ -1,8 +1,8 @@
-"""What a plan has devices fetch, and whether they have room for it.
+"""Estimates the image downloads of a plan, and whether devices have the disk space.
 
-Sizes are compressed, as registries tell them. A layer counts once a device, and not at
-all where the version before brought it. Registries are asked by the caller: `images`
-says for what, `priced` takes the answers.
+Sizes are compressed, as registries report them. A layer counts once per device, and not
+at all if the previous revision already has it. The caller queries the registries:
+`images_to_measure` lists the images, and `add_pull_sizes` takes the results.
 """
 
 from collections import Counter
@@ -23,78 +23,82 @@ UNTOUCHED = frozenset({"unchanged", "removed"})
 Layers = Mapping[str, int]
 """Digest of a layer → its compressed size in bytes."""
 Sizes = Mapping[str, Layers | None]
-"""Digest of a manifest → its layers, None where no registry said."""
+"""Digest of a manifest → its layers, None if the registry did not answer."""
 Pulled = list[tuple[Image, PlatformImage]]
 
 
-def images(plan: Plan, ground: Ground) -> tuple[tuple[str, str], ...]:
+def images(plan: Plan, inputs: Ground) -> tuple[tuple[str, str], ...]:
     """Return reference and manifest digest of each image whose layers matter."""
-    found = {
+    pairs = {
         (image.reference, platform.manifest)
         for each in plan.changes
-        for side in _both(ground, each)
+        for side in _new_and_old(inputs, each)
         for image, platform in side
     }
-    return tuple(sorted(found))
+    return tuple(sorted(pairs))
 
 
-def priced(plan: Plan, ground: Ground, sizes: Sizes) -> Plan:
-    """Return the plan with what each device has to fetch, and where that is too much.
+def priced(plan: Plan, inputs: Ground, sizes: Sizes) -> Plan:
+    """Return the plan with each device's download size, and any disk shortages.
 
-    Where the old image's layers are unknown, all of the new ones count.
+    If the old image's layers are unknown, all layers of the new image count.
     """
-    there: dict[str, set[str]] = {}
-    changes = tuple(_priced(ground, each, sizes, there) for each in plan.changes)
+    present: dict[str, set[str]] = {}
+    changes = tuple(_with_size(inputs, each, sizes, present) for each in plan.changes)
     priced = msgspec.structs.replace(plan, changes=changes)
-    short = some(_disk_shortages(priced, ground))
+    short = some(_disk_shortages(priced, inputs))
     return msgspec.structs.replace(
         priced,
-        pulls=tuple(_pulls(priced, ground)),
+        pulls=tuple(_describe_pulls(priced, inputs)),
         shortages=(*plan.shortages, *short),
     )
 
 
-def _both(ground: Ground, change: Change) -> tuple[Pulled, Pulled]:
-    """Return the new images of a slot and, where they take their place, the old."""
-    if change.kind in UNTOUCHED or _is_there(ground, change):
+def _new_and_old(inputs: Ground, change: Change) -> tuple[Pulled, Pulled]:
+    """Return a slot's new images, and the old images that they replace."""
+    if change.kind in UNTOUCHED or _has_same_images(inputs, change):
         return [], []
-    was = ground.was(change) if change.kind == "changed" else None
+    current = inputs.was(change) if change.kind == "changed" else None
     new, old = (
-        [(e, found) for e in images if (found := _platform(ground, change, e))]
-        for images in (ground.new[change.workload].images, was.images if was else ())
+        [(e, platform) for e in images if (platform := _platform(inputs, change, e))]
+        for images in (
+            inputs.new[change.workload].images,
+            current.images if current else (),
+        )
     )
     return new, old
 
 
-def _is_there(ground: Ground, change: Change) -> bool:
-    """Return whether the device has the very image already: something else changes."""
-    was = ground.was(change)
-    if change.kind != "changed" or was is None:
+def _has_same_images(inputs: Ground, change: Change) -> bool:
+    """Return whether the change leaves the workload's images as they are."""
+    current = inputs.was(change)
+    if change.kind != "changed" or current is None:
         return False
-    return was.images == ground.new[change.workload].images
+    return current.images == inputs.new[change.workload].images
 
 
-def _platform(ground: Ground, change: Change, image: Image) -> PlatformImage | None:
-    """Return what the device of a slot would pull of an image, None if nobody knows."""
-    node = ground.nodes.get(NodeName(change.node))
+def _platform(inputs: Ground, change: Change, image: Image) -> PlatformImage | None:
+    """Return the platform image that the slot's device would pull, None if unknown."""
+    node = inputs.nodes.get(NodeName(change.node))
     if len(image.platforms) == 1:
         return image.platforms[0]
     return platforms.chosen(image.platforms, node.architecture if node else "")
 
 
-def _priced(
-    ground: Ground, change: Change, sizes: Sizes, there: dict[str, set[str]]
+def _with_size(
+    inputs: Ground, change: Change, sizes: Sizes, present: dict[str, set[str]]
 ) -> Change:
     if change.kind in UNTOUCHED:
         return change
-    if _is_there(ground, change):
+    if _has_same_images(inputs, change):
         return msgspec.structs.replace(change, pull=0)
     new, old = (
-        [sizes.get(each.manifest) for _, each in side] for side in _both(ground, change)
+        [sizes.get(each.manifest) for _, each in side]
+        for side in _new_and_old(inputs, change)
     )
     if not new or None in new:
         return change
-    held = there.setdefault(change.node, set())
+    held = present.setdefault(change.node, set())
     held.update(layer for each in old for layer in each or {})
     layers = {layer: size for each in new for layer, size in (each or {}).items()}
     pull = sum(size for layer, size in layers.items() if layer not in held)
@@ -102,39 +106,39 @@ def _priced(
     return msgspec.structs.replace(change, pull=pull)
 
 
-def _pulls(plan: Plan, ground: Ground) -> Iterator[str]:
-    """Yield how much is to be fetched, and for what nobody could say."""
+def _describe_pulls(plan: Plan, inputs: Ground) -> Iterator[str]:
+    """Yield the total download size, and the workloads whose size is unknown."""
     known = _by_node(plan)
     if known:
-        most = max(known.values())
-        kept = f"; the images of version {ground.after.fallback} stay as the way back"
+        largest = max(known.values())
+        note = f"; revision {inputs.after.fallback}'s images are kept for rollback"
         yield (
             f"{units.about(sum(known.values()))} on {counted(len(known), 'device')}, "
-            f"at most {units.about(most)} on one{kept if ground.limits else ''}"
+            f"at most {units.about(largest)} on one{note if inputs.limits else ''}"
         )
-    dark = {
+    unknown = {
         each.workload
         for each in plan.changes
         if each.kind not in UNTOUCHED and each.pull is None
     }
-    if dark:
-        yield f"unknown for {few(sorted(dark))}: no registry said how large it is"
+    if unknown:
+        yield f"unknown for {few(sorted(unknown))}: the registry reported no size"
 
 
 def _by_node(plan: Plan) -> Mapping[str, int]:
-    found: Counter[str] = Counter()
-    for each in plan.changes:
-        if each.pull:
-            found[each.node] += each.pull
-    return found
+    totals: Counter[str] = Counter()
+    for change in plan.changes:
+        if change.pull:
+            totals[change.node] += change.pull
+    return totals
 
 
-def _disk_shortages(plan: Plan, ground: Ground) -> Iterator[str]:
+def _disk_shortages(plan: Plan, inputs: Ground) -> Iterator[str]:
     for name, pull in sorted(_by_node(plan).items()):
-        free = ground.disks.get(NodeName(name), 0)
+        free = inputs.disks.get(NodeName(name), 0)
         needed = DISK_RESERVE + UNPACKED * pull
         if free and free < needed:
             yield (
                 f"{name} has {units.about(free)} of disk free and needs about "
-                f"{units.about(needed)} (an estimate: unpacked, and a reserve)"
+                f"{units.about(needed)} (estimated: unpacked size plus a reserve)"
             )

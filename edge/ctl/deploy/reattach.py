@@ -1,7 +1,7 @@
-"""Drafts the revision that moves a replica back to a volume it left behind.
+"""Plans the revision that moves a replica back to a volume that it left behind.
 
-A device gives a replica up only for a reason that an operator signed. So this signs the
-current revision again, unchanged but for the one move.
+A device gives up a replica only for a reason that an operator signed. So this signs the
+current revision again, unchanged except for the one move.
 """
 
 from msgspec.structs import replace
@@ -20,7 +20,7 @@ def draft(opened: Fleet, volume: LeftBehind) -> Draft:
     """Return the next revision; raise `Ended` if it would not move the replica."""
     name = deployment_of(volume.slot)
     current = opened.ledger.deployments[name]
-    opened.fetch(*DEVICES)  # listing volumes fetched their keys, but not their labels
+    opened.fetch(*DEVICES)  # listing volumes did not fetch their labels
     rows = drafting.learn(opened, name, current.workloads)
     problem = f"cannot reattach {volume.name}"
     if any(
@@ -41,7 +41,7 @@ def draft(opened: Fleet, volume: LeftBehind) -> Draft:
         workloads=workloads,
         together=current.together,
         # Without a revision to fall back to, it applies at once instead of in waves.
-        stage=lambda made, _fleet, _back: replace(made, rollout=current.rollout),
+        stage=lambda new, _devices, _fallback: replace(new, rollout=current.rollout),
     )
     drafted = drafting.draft(opened, content, rows, is_dry=False)
     places = {change.slot: change.node for change in drafted.plan.changes}

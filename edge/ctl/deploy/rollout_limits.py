@@ -1,9 +1,10 @@
-"""From a rollout as written to the limits that are signed, by the fleet at hand.
+"""Resolves a manifest's rollout waves to devices, and picks the rollback target.
 
-Counts and labels become names: of devices that run the deployment now and keep it,
-because only they can prove the new version soon; of those that will run it where
-nobody does yet. A count takes the smallest lots, so the same devices go first each
-time. Shares stay shares. What adds nobody is left out.
+Counts and labels become device names. Counts choose among devices that already run the
+deployment and will keep it, because only they can verify the new revision soon; if
+there are none, among those that will run it. They take the lowest hash buckets, so the
+same devices go first each time. Percentages stay percentages. A wave that adds no
+device is dropped.
 """
 
 from collections import Counter
@@ -33,7 +34,7 @@ class Candidate(NamedTuple):
     site: str
     labels: Mapping[str, str]
     runs: bool
-    """Whether it runs it already."""
+    """Whether it already runs the deployment."""
 
 
 def candidates(
@@ -41,7 +42,7 @@ def candidates(
     places: Mapping[Slot, NodeName],
     where: Mapping[Slot, NodeName],
 ) -> tuple[Candidate, ...]:
-    """Return the devices of ``places``; ``where`` is where the slots are now."""
+    """Return the devices in ``places``; ``where`` is the current placement."""
     after, now = set(places.values()), set(where.values())
     return tuple(
         Candidate(view.name, view.site, view.labels, runs=view.name in now)
@@ -51,40 +52,38 @@ def candidates(
 
 
 def staged(
-    deployment: Deployment,
-    written: Manifest,
-    fleet: Sequence[Candidate],
-    back: int,
+    deployment: Deployment, manifest: Manifest, fleet: Sequence[Candidate], back_to: int
 ) -> Deployment:
-    """Return the deployment under its limits, ``back`` being the version to go back to.
+    """Return the deployment with its rollout settings and rollback target.
 
-    Raises `ManifestError` for limits that cannot hold in this fleet.
+    Raises `ManifestError` for waves that cannot be formed in this fleet.
     """
-    draft = written.rollout
+    draft = manifest.rollout
     if draft is None:
         return deployment
-    waves = _Waves(deployment.name, fleet)
-    for index, each in enumerate(draft.waves):
-        if said := waves.add(each):
+    waves = _WaveBuilder(deployment.name, fleet)
+    for index, wave in enumerate(draft.waves):
+        if problem := waves.add(wave):
             path = f"rollout.waves[{index}]"
-            raise ManifestError(said, path=path, file=written.file, line=each.line)
+            raise ManifestError(problem, path=path, file=manifest.file, line=wave.line)
     limits = msgspec.structs.replace(draft.template, waves=tuple(waves.found))
-    return msgspec.structs.replace(deployment, rollout=limits, fallback=back)
+    return msgspec.structs.replace(deployment, rollout=limits, fallback=back_to)
 
 
 def fallback(
-    before: Deployment | None, rows: Iterable[ReplicaRow], word: Control | None = None
+    before: Deployment | None,
+    rows: Iterable[ReplicaRow],
+    control: Control | None = None,
 ) -> int:
-    """Return the version to go back to, 0 for none.
+    """Return the revision to roll back to, 0 for none.
 
-    It is the version before. Where that one failed, or did not get far, more replicas
-    are healthy at the version it would go back to itself; then it is that one. So it
-    is where the version before is a blue-green one that was never promoted: the set
-    beside it serves. ``word`` is the operator's newest on the deployment.
+    This is normally the previous revision. It is that revision's own rollback target if
+    more replicas are healthy there, or if the previous revision is a blue-green one
+    that was never promoted. ``control`` is the deployment's latest rollout command.
     """
     if before is None:
         return 0
-    if before.fallback and is_unpromoted(before, word):
+    if before.fallback and is_unpromoted(before, control):
         return before.fallback
     healthy = Counter(
         row.revision for row in rows if row.deployment == before.name and row.healthy
@@ -94,27 +93,27 @@ def fallback(
     return before.version
 
 
-def is_unpromoted(deployment: Deployment, word: Control | None) -> bool:
-    """Return whether a blue-green version still waits for the operator's promote."""
+def is_unpromoted(deployment: Deployment, control: Control | None) -> bool:
+    """Return whether a blue-green revision still waits to be promoted."""
     limits = deployment.rollout
     if limits is None or not strategies.of(limits.strategy).has_two_sets:
         return False
-    is_about = word is not None and word.target == deployment.version
-    return not (word is not None and is_about and word.action == "promote")
+    is_for_revision = control is not None and control.target == deployment.version
+    return not (control is not None and is_for_revision and control.action == "promote")
 
 
-def is_alike(one: Rollout | None, other: Rollout | None) -> bool:
-    """Return whether two limits ask for the same, whoever the named devices are.
+def is_alike(first: Rollout | None, other: Rollout | None) -> bool:
+    """Return whether two rollouts have the same settings, ignoring device names.
 
-    The same manifest names others when the fleet has changed.
+    The same manifest resolves to other devices when the fleet has changed.
     """
-    if one is None or other is None:
-        return one is other
-    return _nameless(one) == _nameless(other)
+    if first is None or other is None:
+        return first is other
+    return _without_names(first) == _without_names(other)
 
 
-class _Waves:
-    """The waves so far, and whom they hold."""
+class _WaveBuilder:
+    """Builds the waves one by one, and tracks which devices they include."""
 
     def __init__(self, deployment: str, fleet: Sequence[Candidate]) -> None:
         self._deployment = deployment
@@ -124,7 +123,7 @@ class _Waves:
         self.found: list[Wave] = []
 
     def add(self, draft: WaveDraft) -> str:
-        """Take one more wave; return why that cannot be, a sentence, or ""."""
+        """Append a wave; return an error message if that is impossible, else ""."""
         if draft.share:
             self._share = draft.share
             self.found.append(Wave(share=draft.share))
@@ -134,40 +133,42 @@ class _Waves:
             if not chosen:
                 label = "=".join(draft.label)
                 problem = f"cannot have a wave {label}: no device that runs"
-                return f"{problem} {self._deployment} carries that; see `edgectl plan`"
+                return (
+                    f"{problem} {self._deployment} has that label; see `edgectl plan`"
+                )
         else:
             chosen = list(self._counted(draft.count))
-        return self._name(chosen)
+        return self._add_named(chosen)
 
-    def _name(self, chosen: Iterable[Candidate]) -> str:
-        new = {each.name for each in chosen if not self._holds(each)}
+    def _add_named(self, chosen: Iterable[Candidate]) -> str:
+        new = {each.name for each in chosen if not self._includes(each)}
         if len(new) > NAMED_MAX:
             problem = f"cannot name {len(new)} devices in one wave, at most {NAMED_MAX}"
-            return f"{problem}: write a share of the fleet"
+            return f"{problem}: write a percentage"
         if new:
             self._named |= new
             self.found.append(Wave(nodes=tuple(sorted(new)), share=self._share))
         return ""
 
     def _labelled(self, key: str, value: str) -> Iterator[Candidate]:
-        for each in self._fleet:
-            worn = each.site if key == SITE else each.labels.get(key)
-            if worn == value:
-                yield each
+        for device in self._fleet:
+            actual = device.site if key == SITE else device.labels.get(key)
+            if actual == value:
+                yield device
 
     def _counted(self, count: int) -> Iterator[Candidate]:
-        """Yield so many, those of earlier waves included."""
+        """Yield the devices needed to reach ``count``, including earlier waves."""
         running = [each for each in self._fleet if each.runs] or self._fleet
-        free = [each for each in running if not self._holds(each)]
+        free = [each for each in running if not self._includes(each)]
         yield from free[: max(0, count - len(self._named))]
 
-    def _holds(self, device: Candidate) -> bool:
+    def _includes(self, device: Candidate) -> bool:
         return device.name in self._named or self._lot(device) < self._share
 
     def _lot(self, device: Candidate) -> int:
         return lot(self._deployment, device.name)
 
 
-def _nameless(limits: Rollout) -> tuple[Rollout, list[tuple[bool, int]]]:
+def _without_names(limits: Rollout) -> tuple[Rollout, list[tuple[bool, int]]]:
     shares = [(bool(wave.nodes), wave.share) for wave in limits.waves]
     return msgspec.structs.replace(limits, waves=limits.waves[-1:]), shares

@@ -1,8 +1,8 @@
-"""Which old version runs again, and under which limits.
+"""`edgectl rollout undo`: picks the revision to roll back to, and its rollout.
 
-An undo is a new version with old content: the number goes up, the limits of the newest
-version hold, and what it goes back to in turn is decided as for any other. By default
-it is the version that the newest one would go back to, or else the one before it.
+An undo signs old content as a new revision. It uses the newest revision's rollout
+settings, and gets its own rollback target like any other. By default it restores the
+newest revision's rollback target, or else the previous revision.
 """
 
 from collections.abc import Iterable, Sequence
@@ -16,54 +16,56 @@ from edge.documents import Deployment
 from edge.rollout.shapes import Rollout, Wave
 
 
-def target(newest: Deployment, rows: Iterable[Revision], asked: int | None) -> int:
-    """Return the version to run again; raise `Ended` where there is none.
+def target(newest: Deployment, rows: Iterable[Revision], requested: int | None) -> int:
+    """Return the revision to restore; raise if there is none.
 
-    ``rows`` is the hub's list: it only says what may be asked for.
+    ``rows`` is the hub's unverified list, used only to check what can be requested.
     """
     known = {row.version: row for row in rows if row.version < newest.version}
-    if asked == newest.version:
-        return asked
-    if asked is None:
-        return _before(newest, known.values())
-    subject = f"cannot undo {newest.name} {newest.version} to version {asked}"
+    if requested == newest.version:
+        return requested
+    if requested is None:
+        return _default_target(newest, known.values())
+    subject = f"cannot roll {newest.name} back to revision {requested}"
     see = f"see `edgectl rollout history {newest.name}`"
-    if asked not in known:
-        raise not_found(f"{subject}: there is no such version; {see}")
-    if known[asked].deleted:
-        raise Ended(Exit.FAILURE, f"{subject}: it is an end, nothing ran then; {see}")
-    return asked
+    if requested not in known:
+        raise not_found(f"{subject}: there is no such revision; {see}")
+    if known[requested].deleted:
+        raise Ended(Exit.FAILURE, f"{subject}: that revision is a deletion; {see}")
+    return requested
 
 
-def staged(made: Deployment, fleet: Sequence[Candidate], back: int) -> Deployment:
-    """Return a version under the limits it carries, resolved for the fleet at hand.
+def staged(
+    deployment: Deployment, fleet: Sequence[Candidate], fallback: int
+) -> Deployment:
+    """Return a revision with its own rollout settings resolved for the current fleet.
 
-    Waves keep the devices that are still there: one that names nobody any more would
-    never be proved. Without limits it is everywhere at once.
+    Waves keep only the devices that still exist, because an empty wave could never
+    pass. Without rollout settings, all devices update at once.
     """
-    if made.rollout is None:
-        return made
-    limits = _renamed(made.rollout, {each.name for each in fleet})
-    return msgspec.structs.replace(made, rollout=limits, fallback=back)
+    if deployment.rollout is None:
+        return deployment
+    limits = _with_existing_devices(deployment.rollout, {each.name for each in fleet})
+    return msgspec.structs.replace(deployment, rollout=limits, fallback=fallback)
 
 
-def _before(newest: Deployment, rows: Iterable[Revision]) -> int:
+def _default_target(newest: Deployment, rows: Iterable[Revision]) -> int:
     numbers = [row.version for row in rows if not row.deleted]
     if newest.fallback in numbers:
         return newest.fallback
     if not numbers:
-        problem = f"cannot undo {newest.name} {newest.version}: it is the first version"
-        advice = f"`edgectl delete {newest.name}` ends the deployment"
+        problem = f"cannot undo {newest.name}: {newest.version} is its first revision"
+        advice = f"`edgectl delete {newest.name}` removes the deployment"
         raise Ended(Exit.FAILURE, f"{problem}; {advice}")
     return max(numbers)
 
 
-def _renamed(limits: Rollout, names: set[str]) -> Rollout:
-    kept: list[Wave] = []
-    share, left = 0, set(names)
+def _with_existing_devices(limits: Rollout, names: set[str]) -> Rollout:
+    waves: list[Wave] = []
+    share, remaining = 0, set(names)
     for wave in limits.waves:
-        nodes = tuple(each for each in wave.nodes if each in left)
+        nodes = tuple(each for each in wave.nodes if each in remaining)
         if nodes or wave.share > share:
-            kept.append(msgspec.structs.replace(wave, nodes=nodes))
-            share, left = wave.share, left.difference(nodes)
-    return msgspec.structs.replace(limits, waves=tuple(kept))
+            waves.append(msgspec.structs.replace(wave, nodes=nodes))
+            share, remaining = wave.share, remaining.difference(nodes)
+    return msgspec.structs.replace(limits, waves=tuple(waves))

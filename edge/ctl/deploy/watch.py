@@ -1,6 +1,7 @@
-"""Watch by long polls: a deploy, a deletion or a drain, until it is over.
+"""Watches a deploy, deletion or drain by long polling until it finishes.
 
-Nothing depends on the watcher: whoever stops watching is told how to come back.
+The operation does not depend on the watcher. An interrupted watch prints how to resume
+it.
 """
 
 import time
@@ -22,65 +23,64 @@ from edge.errors import RequestError, Unreachable
 from edge.legible import few
 from edge.model import Workload
 
-POLL_FOR = 20.0  # seconds one question stays open; proxies cut at 30 or 60
+POLL_FOR = 20.0  # proxies close requests after 30 or 60 s
 REDRAW_EVERY = 1.0  # seconds; the time left is shown to the second
 RETRY_AFTER = 1.0  # seconds, while the hub does not answer
 TIMEOUT = 120.0
-"""Seconds a deploy without a rollout is watched; a rollout has its own deadline."""
+"""Seconds to watch a deploy without a rollout; a rollout has its own deadline."""
 GONE, BROKEN = 404, 500
 
 Shape = TypeVar("Shape")
 Ask = Callable[[str, float], tuple[Shape | None, str]]
-"""Takes an ETag and how long to wait; returns what differs, or None, and its ETag."""
+"""Takes an ETag and a wait time; returns the changed state or None, and its ETag."""
 Tell = Callable[[Stage], None]
 
 
 class Watch(Generic[Shape]):
-    """Long polls of one thing, with a deadline or for as long as it takes."""
+    """Long-polls one resource, with an optional deadline."""
 
     def __init__(self, ask: Ask[Shape], timeout: float | None) -> None:
-        """``timeout`` in seconds from now, None for ever."""
-        self._ask = ask
+        """``timeout`` is in seconds from now; None means no deadline."""
+        self._poll = ask
         self._deadline = None if timeout is None else time.monotonic() + timeout
         self._etag = ""
-        self._trouble = ""
+        self._last_error = ""
 
     @property
     def left(self) -> float:
-        """Return the seconds until the time is up."""
         if self._deadline is None:
             return POLL_FOR
         return self._deadline - time.monotonic()
 
-    def look(self, patience: float) -> Shape | None:
-        """Return what differs, None when nothing did for as long as ``patience``."""
+    def look(self, max_wait: float) -> Shape | None:
+        """Return the changed state, or None if nothing changed within ``max_wait``."""
         left = self.left
         try:
-            wait = max(0.0, min(patience, left)) if self._etag else 0.0
-            found, self._etag = self._ask(self._etag, wait)
+            wait = max(0.0, min(max_wait, left)) if self._etag else 0.0
+            state, self._etag = self._poll(self._etag, wait)
         except (Unreachable, RequestError) as error:
             if isinstance(error, RequestError) and error.status < BROKEN:
                 raise
-            self._say(str(error))
+            self._report_error(str(error))
             time.sleep(max(0.0, min(RETRY_AFTER, left)))
             return None
-        if found is not None:
-            self._trouble = ""
-        return found
+        if state is not None:
+            self._last_error = ""
+        return state
 
-    def _say(self, trouble: str) -> None:
-        if trouble != self._trouble:
-            terminal.tell(f"  {trouble}; asking again")
-            self._trouble = trouble
+    def _report_error(self, message: str) -> None:
+        if message != self._last_error:
+            terminal.tell(f"  {message}; retrying")
+            self._last_error = message
 
 
 def everywhere(hub: Hub, name: str, workloads: Sequence[Workload]) -> Ask[Stage]:
-    """Return how to ask for a deployment without waves (`edge.ctl.rollout.at_once`)."""
+    """Return a poll function for a deployment without rollout waves."""
 
     def ask(etag: str, wait: float) -> tuple[Stage | None, str]:
         status, etag = hub.status(name, etag, wait)
-        found = at_once.stage(status, workloads) if status else None
-        return (hub.opened(found) if found else None), etag
+        stage = at_once.stage(status, workloads) if status else None
+        return (hub.opened(stage) if stage else None), etag
 
     return ask
 
@@ -92,7 +92,7 @@ def until_there(
     *,
     allow_unplaced: bool,
 ) -> Status:
-    """Watch until the version works everywhere; raise `Ended` for another end."""
+    """Watch until the revision is healthy everywhere; raise on any other outcome."""
     began = time.monotonic()
     name, version = deployment.name, deployment.version
     ask: Ask[Stage] = partial(opened.hub.stage, name)
@@ -101,18 +101,18 @@ def until_there(
         timeout = TIMEOUT if timeout is None else timeout
     last = until_over(ask, name, version, live.view(), timeout=timeout)
     status, _ = opened.hub.status(name)
-    assert status is not None  # noqa: S101 - only a question with an ETag has no answer
+    assert status is not None  # noqa: S101 - only a request with an ETag returns None
     if status.unplaced and not allow_unplaced:
         problem = few(
             [each.problem or each.slot for each in status.unplaced], joint="; "
         )
-        raise Ended(Exit.ROLLOUT_FAILED, f"cannot place all of {name}: {problem}")
+        raise Ended(Exit.ROLLOUT_FAILED, f"cannot schedule all of {name}: {problem}")
     terminal.tell(outcome.ending(last, f"{time.monotonic() - began:.1f} s"))
     return status
 
 
 def is_staged(deployment: Deployment) -> bool:
-    """Return whether it goes through waves: without a way back it is all at once."""
+    """Return whether it rolls out in waves, which needs a rollback target."""
     return deployment.rollout is not None and deployment.fallback > 0
 
 
@@ -120,47 +120,45 @@ def until_over(  # noqa: PLR0913 - what is watched, where it is shown, for how l
     ask: Ask[Stage],
     name: str,
     version: int,
-    shown: View,
+    view: View,
     *,
     timeout: float | None = None,
     tell: Tell = lambda _: None,
 ) -> Stage:
-    """Return the stage in which ``version`` is done, or waits for its promote.
+    """Watch until revision ``version`` is done or ready to promote; return that state.
 
-    Raises `Ended` for another end.
-
-    ``tell`` is called with each stage that differs from the one before.
+    Raises on any other outcome. ``tell`` is called with each new state.
     """
     watch = Watch(ask, timeout)
     stage: Stage | None = None
     try:
         while watch.left > 0:
-            is_ticking = shown.is_live and stage is not None
-            found = watch.look(REDRAW_EVERY if is_ticking else POLL_FOR)
-            stage = found or stage
+            is_ticking = view.is_live and stage is not None
+            update = watch.look(REDRAW_EVERY if is_ticking else POLL_FOR)
+            stage = update or stage
             if stage is None or stage.version < version:
                 continue
-            shown.show(
+            view.show(
                 rollout_text.picture(stage, time.time()), rollout_text.news(stage)
             )
-            if found is not None:
-                tell(found)
-                if _is_done(found, version):
-                    return found
+            if update is not None:
+                tell(update)
+                if _is_done(update, version):
+                    return update
     except KeyboardInterrupt as stop:
-        words = f"`edgectl ps {name}` shows what runs"
+        advice = f"`edgectl ps {name}` shows its replicas"
         if stage is None or stage.strategy:
-            hold = f"`edgectl rollout pause {name}` holds it"
-            words = f"`edgectl rollout watch {name}` comes back, {hold}"
-        problem = f"watching no more, {name} {version} goes on: {words}"
+            pause_hint = f"`edgectl rollout pause {name}` pauses it"
+            advice = f"`edgectl rollout watch {name}` resumes watching, {pause_hint}"
+        problem = f"stopped watching; revision {version} of {name} continues: {advice}"
         raise Ended(Exit.INTERRUPTED, problem) from stop
     lines = rollout_text.news(stage) if stage is not None else ()
-    raise _timed_out(f"{name} {version}", timeout or 0.0, lines)
+    raise _timed_out(f"revision {version} of {name}", timeout or 0.0, lines)
 
 
 def until_gone(hub: Hub, name: str, version: int, timeout: float) -> None:
-    """Return when no device that is heard of runs any of a deployment."""
-    watch, shown = Watch(partial(hub.status, name), timeout), Log()
+    """Wait until no online device runs any replica of the deployment."""
+    watch, log = Watch(partial(hub.status, name), timeout), Log()
     lines: tuple[str, ...] = ()
     try:
         while watch.left > 0:
@@ -173,55 +171,57 @@ def until_gone(hub: Hub, name: str, version: int, timeout: float) -> None:
             if status.version == version and draining.is_gone(status.replicas):
                 return
             lines = draining.lines(status.replicas)
-            shown.show((), lines)
+            log.show((), lines)
     except RequestError as error:
         if error.status == GONE:
             return
         raise
-    raise _timed_out(f"deleting {name}", timeout, lines)
+    raise _timed_out(f"the deletion of {name}", timeout, lines)
 
 
 def until_left(
     hub: Hub, nodes: frozenset[str], timeout: float, staying: Collection[str] = ()
 ) -> None:
-    """Return when only ``staying`` slots are left on drained devices that are heard."""
-    shown, deadline = Log(), time.monotonic() + timeout
+    """Wait until only ``staying`` slots remain on the online drained devices."""
+    log, deadline = Log(), time.monotonic() + timeout
     lines: tuple[str, ...] = ()
     while time.monotonic() < deadline:
         rows = hub.replicas()
-        left = [row for row in draining.left(rows, nodes) if row.slot not in staying]
-        if not left:
+        remaining = [
+            row for row in draining.left(rows, nodes) if row.slot not in staying
+        ]
+        if not remaining:
             return
-        lines = draining.lines(draining.about(rows, (row.slot for row in left)))
-        shown.show((), lines)
+        lines = draining.lines(draining.about(rows, (row.slot for row in remaining)))
+        log.show((), lines)
         time.sleep(RETRY_AFTER)
-    raise _timed_out(f"draining {', '.join(sorted(nodes))}", timeout, lines)
+    raise _timed_out(f"the drain of {', '.join(sorted(nodes))}", timeout, lines)
 
 
 def _is_done(stage: Stage, version: int) -> bool:
-    """Return whether it is over and well; raise `Ended` when it is over otherwise."""
+    """Return whether the rollout succeeded; raise if it ended in any other way."""
     match outcome.judge(stage, version):
-        case Done() | Ready() as found:
-            if found.waiting:
-                who = few(list(found.waiting))
-                terminal.tell(f"  offline, to get it when they are back: {who}")
-            if isinstance(found, Done) and found.remark:
-                terminal.tell(f"  {found.remark}")
+        case Done() | Ready() as result:
+            if result.waiting:
+                names = few(list(result.waiting))
+                terminal.tell(f"  offline, will update on reconnecting: {names}")
+            if isinstance(result, Done) and result.remark:
+                terminal.tell(f"  {result.remark}")
             return True
         case Overtaken() as other:
-            late = f"someone signed version {other.version} meanwhile"
-            problem = f"cannot finish {stage.name} {version}: {late}"
+            late = f"revision {other.version} was deployed meanwhile"
+            problem = f"cannot finish revision {version} of {stage.name}: {late}"
             raise Ended(Exit.OVERTAKEN, problem)
-        case Failed() | Held() as found:
+        case Failed() | Held() as result:
             for line in rollout_text.trouble(stage):
                 terminal.tell(f"  {line}")
-            raise Ended(Exit.ROLLOUT_FAILED, found.problem)
+            raise Ended(Exit.ROLLOUT_FAILED, result.problem)
         case _:
             return False
 
 
 def _timed_out(subject: str, timeout: float, lines: tuple[str, ...]) -> Ended:
-    """Return the end of a command whose time is up, with what was seen last."""
+    """Return the timeout error, with the last status seen."""
     last = f"; last seen: {'; '.join(lines)}" if lines else ""
-    problem = f"cannot wait longer for {subject} than {timeout:g} s"
-    return Ended(Exit.TIMED_OUT, f"{problem}: it goes on{last}")
+    problem = f"timed out after {timeout:g} s waiting for {subject}"
+    return Ended(Exit.TIMED_OUT, f"{problem}, which continues{last}")

@@ -97,7 +97,7 @@ def test_a_short_name_that_means_another_workload_is_explained():
     """The program would talk to the wrong database."""
     own = fleet(reports={"daily": {"calls": ("shop/db",)}, "db": {"serves": SQL}})
     assert said(OPEN, OPEN | own, "reports")[-1] == (
-        "note: daily calls shop/db by db.shop.internal: db is reports/db"
+        "note: daily must call shop/db as db.shop.internal: db resolves to reports/db"
     )
 
 
@@ -145,5 +145,5 @@ def test_it_is_said_whether_the_lan_starts_a_function():
         f"note: hook is closed {advice}",
     ]
     assert said(old, closed, "shop")[-1] == f"note: hook is no longer open {advice}"
-    assert "whoever reaches port 8096 of its device" in said(old, opened, "shop")[-1]
-    assert "whoever reaches port 8095 of its device" in said(closed, old, "shop")[-1]
+    assert "anyone who reaches port 8096 of its device" in said(old, opened, "shop")[-1]
+    assert "anyone who reaches port 8095 of its device" in said(closed, old, "shop")[-1]

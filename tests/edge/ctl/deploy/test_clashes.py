@@ -28,8 +28,8 @@ def test_a_port_of_both_is_named_with_what_to_do():
     assert found is not None
     assert found.workload == "web"
     assert found.problem == (
-        "cannot run beside version 1 on host port 8080/tcp: web of version 1 publishes"
-        " 8080/tcp as well, and serves until the promote; publish another host port and"
+        "cannot run beside revision 1 on host port 8080/tcp: web of revision 1 also"
+        " publishes 8080/tcp, and serves until promotion; publish another host port and"
         ' let clients follow it, or write strategy = "canary"'
     )
 
@@ -44,7 +44,7 @@ def test_ports_of_their_own_do_not_clash():
 def test_any_workload_of_the_old_set_may_hold_a_port():
     """They may come to one device."""
     other = a.workload("api", ports=(a.port(8080),))
-    assert "web of version 1 publishes" in problem(web(8081), other)
+    assert "web of revision 1 also publishes" in problem(web(8081), other)
 
 
 @pytest.mark.parametrize("changes", [{}, {"replicas": 3}, {"failover": "available"}])

@@ -68,7 +68,7 @@ def test_what_is_weaker_is_asked_about_as_such(answer, capfd):
     weak = a.workload("web", security=Security(seccomp=False))
     answer("y")
     delivery.confirm(draft(version(2, weak)), is_yes=False)
-    assert "Deploy it all the same?" in capfd.readouterr().err
+    assert "Deploy it anyway?" in capfd.readouterr().err
 
 
 def test_replacing_every_workload_is_asked_about_at_a_terminal(answer, capfd):
@@ -99,9 +99,9 @@ def test_without_a_terminal_what_matters_is_told(capsys):
     said = {"unplaced": ("cannot place web/web.2",), "prospects": ("web: stays",)}
     delivery.confirm(draft(version(2, weak), **said), is_yes=False)
     assert capsys.readouterr().err.splitlines() == [
-        "  cannot place web/web.2",
-        "  failover: web: stays",
-        "  weaker than usual: web: may make every system call, seccomp is off",
+        "warning: cannot place web/web.2",
+        "web: stays",
+        "warning: web: may make every system call, seccomp is off",
     ]
 
 
@@ -113,9 +113,9 @@ def test_who_may_call_from_now_on_is_told_to_everyone(capsys):
     closed = ("a/b may not call web/web",)
     delivery.confirm(draft(calls=calls, call_notes=closed), is_yes=True)
     assert capsys.readouterr().err.splitlines() == [
-        "  opens: all of shop may call web on 81",
-        "  closes: all of shop may no longer call web on 82",
-        "  note: a/b may not call web/web",
+        "opens: all of shop may call web on 81",
+        "closes: all of shop may no longer call web on 82",
+        "note: a/b may not call web/web",
     ]
 
 
@@ -166,7 +166,7 @@ def composed(now="", nodes=("n1", "n2"), **fields):
 
 
 @pytest.mark.parametrize(
-    ("now", "said"), [("", "on n1; choose"), ("n2", "leave what it has on n2 behind")]
+    ("now", "said"), [("", "on n1; choose"), ("n2", "leave its data on n2 behind")]
 )
 def test_data_comes_to_no_device_that_nobody_chose(now, said):
     """Neither at first, nor when a version does not fit where its data is."""

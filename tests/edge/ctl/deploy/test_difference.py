@@ -149,7 +149,7 @@ def test_a_long_wave_names_a_few():
     """A thousand names say less than three and a number."""
     names = tuple(f"n{number}" for number in range(1, 8))
     assert difference.wave(Wave(nodes=names)) == "n1, n2, n3 and 4 more"
-    assert difference.wave(Wave()) == "nobody"
+    assert difference.wave(Wave()) == "no devices"
 
 
 def test_that_all_is_on_one_device_now_is_said():

@@ -49,8 +49,8 @@ def test_the_limits_are_said():
     """How many at a time, what proves a device, and what happens on failure."""
     plan = stays(ground(OLD, next_version(web()), *THREE), 3)
     assert plan.course[0] == (
-        "canary, at most 1 away at a time; each proves itself by 10s of health;"
-        " all go back to version 1 when one fails"
+        "canary, at most 1 unavailable; each must stay healthy for 10s;"
+        " rolls back to revision 1 when one fails"
     )
 
 
@@ -65,8 +65,8 @@ def test_every_limit_that_is_set_is_said():
     }
     plan = stays(ground(OLD, next_version(web(), **limits), *THREE), 3)
     assert plan.course[0] == (
-        "canary, at most 25% away at a time, never two of one site; each proves itself"
-        " by 10s of health; begins only while its window is open (0 2 * * *,"
+        "canary, at most 25% unavailable, never two of one site; each must stay"
+        " healthy for 10s; starts only while its window is open (0 2 * * *,"
         " Europe/Berlin, for 2h); pauses when one fails"
     )
 
@@ -75,7 +75,7 @@ def test_a_wave_nobody_is_in_is_shown():
     """A canary that is no device of this deployment would hold nobody."""
     waves = (Wave(nodes=("n9",)), Wave(share=10_000))
     plan = stays(ground(OLD, next_version(web(), waves=waves), *THREE), 3)
-    assert plan.course[1] == "wave 1 (n9): nobody yet"
+    assert plan.course[1] == "wave 1 (n9): no devices yet"
 
 
 def test_what_stays_as_it_is_has_no_wave():
@@ -112,7 +112,7 @@ def test_a_secret_that_was_never_set_stops_what_runs():
     plan = stays(ground(OLD, version(2, new), *THREE, missing=missing), 3)
     assert plan.losses == ("web: stops now, and starts when web/token is set",)
     plan = stays(ground(OLD, next_version(new), *THREE, missing=missing), 3)
-    assert plan.losses[0].endswith("nobody loses it")
+    assert plan.losses[0].endswith("no downtime")
 
 
 def test_without_a_way_back_there_are_no_waves():
@@ -129,7 +129,7 @@ def test_start_first_loses_nothing():
     plan = stays(ground(OLD, next_version(web()), *THREE), 3)
     assert {each.order for each in plan.changes} == {"start-first"}
     assert plan.losses == (
-        "web: start-first, because two copies do not clash: nobody loses it",
+        "web: start-first, because old and new do not conflict: no downtime",
     )
 
 
@@ -147,8 +147,8 @@ def test_stop_first_says_who_serves_meanwhile_and_for_how_long():
     plan = stays(ground(OLD, after, *THREE), 3)
     (said,) = plan.losses
     assert said == (
-        "web: stop-first, because host port 80 is held by the one that runs: each is"
-        " away for about 13 s (an estimate: 10 s to stop at most, 3 s to start);"
+        "web: stop-first, because host port 80 is held by the old container: each is"
+        " down for about 13 s (an estimate: up to 10 s to stop, 3 s to start);"
         " 2 of 3 serve meanwhile"
     )
 
@@ -157,7 +157,7 @@ def test_without_a_rollout_all_are_away_at_once():
     """That is what waves are for."""
     (said,) = stays(ground(OLD, version(2, web()), *THREE), 3).losses
     assert "because the manifest has no [rollout]" in said
-    assert said.endswith("nobody else serves meanwhile")
+    assert said.endswith("no other replica serves meanwhile")
 
 
 @pytest.mark.parametrize(
@@ -177,7 +177,7 @@ def test_a_limit_of_nothing_and_stop_first_never_begin():
     """The manifest allows it, because ``auto`` might start first; the plan tells."""
     after = next_version(web(network="host"), max_unavailable=Limit())
     (said,) = stays(ground(OLD, after, *THREE), 3).losses
-    assert said.endswith("it is never replaced, for max_unavailable is 0")
+    assert said.endswith("it is never replaced, as max_unavailable is 0")
 
 
 def test_new_and_moved_replicas_lose_nothing_here():
@@ -198,7 +198,7 @@ def test_too_little_memory_for_two_copies_is_said():
     after = next_version(web(resources=Resources(memory=300 * MIB)))
     found = ground(OLD, after, *THREE, others={Slot("other/other.1"): other})
     assert stays(found, 3).shortages == (
-        "n1 has 160 MiB of memory to promise, a second web.1 needs 300 MiB",
+        "n1 has 160 MiB of unreserved memory, a second web.1 needs 300 MiB",
     )
 
 
@@ -242,12 +242,12 @@ def test_two_sets_are_said_with_what_both_of_them_take():
     after = next_version(new, waves=(Wave(share=10_000),), **limits)
     plan = stays(ground(old, after, view("n1")), 1)
     assert plan.course[0] == (
-        "blue-green, the old set runs on until the promote and 10m after it; each"
-        " proves itself by 10s of health; all go back to version 1 when one fails"
+        "blue-green, old replicas run until promotion and 10m after it; each"
+        " must stay healthy for 10s; rolls back to revision 1 when one fails"
     )
     (said,) = plan.losses
     assert said == (
-        "web: start-first, because both sets run until the promote: nobody loses it;"
+        "web: start-first, because both run until promotion: no downtime;"
         " 64MiB more memory on its device while both run"
     )
 
@@ -284,17 +284,22 @@ def test_the_plan_says_what_the_devices_do(changes):
     """With their reason."""
     clash = stops_first(a.workload("web", **changes))
     expected = (
-        ("stop-first", clash) if clash else ("start-first", "two copies do not clash")
+        ("stop-first", clash)
+        if clash
+        else ("start-first", "old and new do not conflict")
     )
     assert order(**changes) == expected
 
 
 def test_the_manifest_may_choose():
     """As far as there is a choice."""
-    said = "the manifest says so"
+    said = "the manifest sets stop-first"
     assert order({"order": "stop-first"}) == ("stop-first", said)
     written = (Volume(source="data", target="/x"),)
-    assert order({"order": "start-first"}, volumes=written) == ("start-first", said)
+    assert order({"order": "start-first"}, volumes=written) == (
+        "start-first",
+        "the manifest sets it",
+    )
     clash = order({"order": "start-first"}, ports=(Port(host=1, container=1),))
     assert clash[0] == "stop-first"
 
@@ -302,7 +307,7 @@ def test_the_manifest_may_choose():
 def test_two_sets_run_beside_each_other_whatever_ports_they_publish():
     """The ports are others; that is seen to when it is signed."""
     ports = (Port(host=8081, container=80),)
-    said = ("start-first", "both sets run until the promote")
+    said = ("start-first", "both run until promotion")
     assert order({"strategy": "blue-green"}, ports=ports) == said
 
 
@@ -325,8 +330,8 @@ def test_a_device_that_cannot_read_a_version_is_named():
     serving = a.workload("db", replicas=0, serves=(Serve(port=5432),))
     after = version(2, OLD.workloads[0], serving)
     assert stays(ground(OLD, after, *old), 3).notes[-1] == (
-        "what n1 runs stays at the version before: "
-        "the edge-node there is too old for `serves`: upgrade it"
+        "n1 will stay on the previous revision: "
+        "edge-node there is too old for `serves`: upgrade it"
     )
     said = stays(ground(OLD, version(2, web()), *old), 3).notes
     assert not any("too old" in each for each in said)

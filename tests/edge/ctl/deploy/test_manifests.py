@@ -44,7 +44,7 @@ def test_a_compose_file_is_a_manifest_too(tmp_path, capsys):
         path.write_text(text)
         (draft,) = manifests.read(path).workloads
         assert (draft.name, draft.image) == ("my-web", "docker.io/library/redis")
-        assert "left out: labels" in capsys.readouterr().err
+        assert "ignored: labels" in capsys.readouterr().err
 
 
 def test_options_for_compose_files_mean_nothing_elsewhere(tmp_path):

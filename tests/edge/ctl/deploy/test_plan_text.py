@@ -22,7 +22,7 @@ def test_a_plan_prints_what_changes():
     before, after = a.deployment("web", 1), a.deployment("web", 2)
     made = plans.make(before, after, PLACED, {Slot("web/web.1"): NodeName("n2")})
     text = plan_text.plan(made)
-    assert text.splitlines()[0] == "web: new version 2"
+    assert text.splitlines()[0] == "web: new revision 2"
     assert "> moved     web.1                n2 → n1" in text
     assert plan_text.plan_json(made)["changes"] == [
         {
@@ -42,7 +42,7 @@ def test_a_first_deployment_is_a_title_and_a_line_for_each_replica():
     """There is nothing to compare it with."""
     made = plans.make(None, a.deployment("web"), PLACED, {})
     assert plan_text.plan(made) == (
-        "web: new version 1\n  + new       web.1                on n1"
+        "web: new revision 1\n  + new       web.1                on n1"
     )
 
 
@@ -51,7 +51,7 @@ def test_a_next_version_says_when_and_how():
     sizes = {a.MANIFEST: {"layer": 3 * MIB}}
     lines = plan_text.plan(pulls.priced(stays(FOUND, 1), FOUND, sizes)).splitlines()
     assert lines[:6] == [
-        "web: new version 2",
+        "web: new revision 2",
         "  ~ web",
         '      - env.A: "1"',
         '      ~ env.B: "1" → "2"',
@@ -59,8 +59,8 @@ def test_a_next_version_says_when_and_how():
         "  + [rollout]",
     ]
     assert lines[6] == ("  ~ changed   web.1                on n1  wave 1, start-first")
-    assert lines[7].startswith("  rollout: canary, at most 1 away at a time")
-    assert lines[-1].startswith("  service: web: start-first")
+    assert lines[7].startswith("  rollout: canary, at most 1 unavailable")
+    assert lines[-1].startswith("  downtime: web: start-first")
 
 
 def test_a_device_says_what_it_fetches():
@@ -69,11 +69,11 @@ def test_a_device_says_what_it_fetches():
     found = ground(OLD, version(2, a.workload("web", image=other)), view("n1"))
     priced = pulls.priced(stays(found, 1), found, {a.MANIFEST: {"x": 3 * MIB}})
     # Both versions have the same manifest here, so nothing is left to fetch.
-    assert "fetches" not in plan_text.plan(priced)
+    assert "downloads" not in plan_text.plan(priced)
     (change,) = priced.changes
     heavy = msgspec.structs.replace(change, pull=3 * MIB)
     text = plan_text.plan(msgspec.structs.replace(priced, changes=(heavy,)))
-    assert "on n1  stop-first, fetches 3.0 MiB" in text
+    assert "on n1  stop-first, downloads 3.0 MiB" in text
 
 
 def test_a_plan_prints_what_a_lost_device_means():
@@ -82,14 +82,14 @@ def test_a_plan_prints_what_a_lost_device_means():
     said = {"prospects": ("web: stays",), "voters": ("n1 votes",)}
     made = msgspec.structs.replace(made, **said)
     lines = plan_text.plan(made).splitlines()
-    assert lines[-2:] == ["  voters: n1 votes", "  failover: web: stays"]
+    assert lines[-2:] == ["  voters: n1 votes", "  web: stays"]
     assert plan_text.plan_json(made)["prospects"] == ("web: stays",)
 
 
 def test_a_difference_is_the_fields_alone():
     """No device, no wave."""
     assert plan_text.diff(stays(FOUND, 1)).splitlines() == [
-        "web: new version 2",
+        "web: new revision 2",
         "  ~ web",
         '      - env.A: "1"',
         '      ~ env.B: "1" → "2"',

@@ -47,7 +47,7 @@ def test_layers_of_the_old_image_are_there():
     (said,) = plan.pulls
     assert said == (
         "44 MiB on 3 devices, at most 32 MiB on one;"
-        " the images of version 1 stay as the way back"
+        " revision 1's images are kept for rollback"
     )
 
 
@@ -108,7 +108,7 @@ def test_what_no_registry_says_is_unknown():
     """Not nothing."""
     plan = pulls.priced(stays(GROUND, 1), GROUND, {NEW_AMD: None})
     assert fetched(plan) == {"n1": None}
-    assert plan.pulls == ("unknown for web: no registry said how large it is",)
+    assert plan.pulls == ("unknown for web: the registry reported no size",)
 
 
 def test_a_device_that_never_said_what_it_is_is_unknown():
@@ -135,7 +135,7 @@ def test_too_little_disk_is_said():
     (said,) = plan.shortages
     assert said == (
         "n1 has 70 MiB of disk free and needs about 82 MiB"
-        " (an estimate: unpacked, and a reserve)"
+        " (estimated: unpacked size plus a reserve)"
     )
 
 

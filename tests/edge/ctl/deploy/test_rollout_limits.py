@@ -103,7 +103,7 @@ def test_a_label_that_nobody_carries_is_refused():
     error = refusal('["1",\n "site=lab", "100%"]')
     assert str(error) == (
         "web.toml:6: rollout.waves[1]: cannot have a wave site=lab: no device that"
-        " runs web carries that; see `edgectl plan`"
+        " runs web has that label; see `edgectl plan`"
     )
 
 
@@ -128,9 +128,7 @@ def test_a_wave_that_adds_nobody_is_left_out():
 def test_too_many_to_name_are_refused():
     """A share says the same in fewer words."""
     fleet = [device(f"d{number}", "lab") for number in range(1025)]
-    assert (
-        "write a share of the fleet" in refusal('["site=lab", "100%"]', fleet).problem
-    )
+    assert "write a percentage" in refusal('["site=lab", "100%"]', fleet).problem
 
 
 WRITTEN = st.lists(st.sampled_from(["site=lab", "role=test"]), unique=True)

@@ -51,7 +51,7 @@ def test_an_end_of_the_deployment_is_passed_over():
     assert undo.target(NEWEST, rows, None) == 1
     code, problem = refused(NEWEST, rows, 2)
     assert code == Exit.FAILURE
-    assert "it is an end, nothing ran then" in problem
+    assert "that revision is a deletion" in problem
 
 
 def test_nothing_is_before_the_first_version():
@@ -60,8 +60,8 @@ def test_nothing_is_before_the_first_version():
     code, problem = refused(first, (Revision(version=1, is_newest=True),), None)
     assert code == Exit.FAILURE
     assert problem == (
-        "cannot undo web 1: it is the first version;"
-        " `edgectl delete web` ends the deployment"
+        "cannot undo web: 1 is its first revision;"
+        " `edgectl delete web` removes the deployment"
     )
 
 
@@ -70,7 +70,7 @@ def test_a_version_that_never_was_is_not_found(asked):
     """Exit 3, and where to look."""
     code, problem = refused(NEWEST, THREE, asked)
     assert code == Exit.NOT_FOUND
-    assert f"to version {asked}: there is no such version" in problem
+    assert f"to revision {asked}: there is no such revision" in problem
     assert "`edgectl rollout history web`" in problem
 
 

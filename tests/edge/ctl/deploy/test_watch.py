@@ -71,7 +71,7 @@ def ended(*answers, **options):
 def test_it_ends_when_the_rollout_is_done(capsys):
     """And says who is still to get it."""
     assert watched(ROLLING, None, DONE) == DONE
-    assert "  offline, to get it when they are back: n3\n" in capsys.readouterr().err
+    assert "  offline, will update on reconnecting: n3\n" in capsys.readouterr().err
 
 
 def test_what_a_done_rollout_remarks_is_told(capsys):
@@ -108,7 +108,9 @@ def test_a_later_version_ends_with_8():
     """Someone else was first."""
     code, problem = ended(ROLLING, stage(version=3))
     assert code == Exit.OVERTAKEN
-    assert problem == "cannot finish web 2: someone signed version 3 meanwhile"
+    assert (
+        problem == "cannot finish revision 2 of web: revision 3 was deployed meanwhile"
+    )
 
 
 def test_the_version_before_is_not_shown():
@@ -122,7 +124,7 @@ def test_interrupting_says_how_to_come_back():
     """Exit 130; nothing is cancelled."""
     code, problem = ended(ROLLING, KeyboardInterrupt())
     assert code == Exit.INTERRUPTED
-    assert "web 2 goes on" in problem
+    assert "revision 2 of web continues" in problem
     assert "`edgectl rollout watch web`" in problem
 
 
@@ -130,7 +132,7 @@ def test_what_goes_everywhere_at_once_has_no_rollout_to_come_back_to():
     """`rollout watch` and `pause` would refuse."""
     hub = FakeHub(Status(name="web", version=2), None, KeyboardInterrupt())
     ask = watch.everywhere(hub, "web", (a.workload("web"),))
-    with pytest.raises(Ended, match="web 2 goes on: `edgectl ps web` shows") as caught:
+    with pytest.raises(Ended, match="web continues: `edgectl ps web` shows") as caught:
         watch.until_over(ask, "web", 2, Seen())
     assert caught.value.code == Exit.INTERRUPTED
 
@@ -166,7 +168,7 @@ def test_the_time_may_be_up():
     """Exit 7, with what was seen last."""
     code, problem = ended(timeout=0.0)
     assert code == Exit.TIMED_OUT
-    assert "web 2" in problem
+    assert "revision 2 of web" in problem
 
 
 def test_a_terminal_is_drawn_while_nothing_changes():
@@ -191,8 +193,8 @@ def test_a_hub_that_is_away_is_asked_again(capsys):
     for away in (Unreachable("cannot reach the hub"), broken):
         code, problem = ended(ROLLING, away, timeout=0.05)
         assert code == Exit.TIMED_OUT
-        assert "wave 1 of 2: 0 of 1 proved" in problem
-    assert capsys.readouterr().err.count("cannot reach the hub; asking again") == 2
+        assert "wave 1 of 2: 0 of 1 verified" in problem
+    assert capsys.readouterr().err.count("cannot reach the hub; retrying") == 2
 
 
 def test_a_refusal_of_the_hub_ends_it():
@@ -212,7 +214,7 @@ def test_it_ends_when_a_new_set_waits_for_its_promote(capsys):
     away = unit(3, online=False, wanted=2)
     ready = stage(proved(1), proved(2), away, phase="promotable")
     assert watched(ROLLING, ready) == ready
-    assert "offline, to get it when they are back: n3" in capsys.readouterr().err
+    assert "offline, will update on reconnecting: n3" in capsys.readouterr().err
 
 
 def test_waves_need_a_way_back():
