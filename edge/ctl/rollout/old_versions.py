@@ -1,42 +1,53 @@
-"""Old versions of a deployment, from the hub, believed by `lineage`."""
+"""Fetches old revisions of a deployment from the hub, and verifies them.
+
+The hub is not trusted. Each revision names its parent by digest, so the newest one,
+which was verified on arrival, authenticates the whole chain, even if the old signing
+keys were since removed. A revision outside the chain (the hub lost one in between) is
+accepted only if its signers are still operators.
+"""
 
 from collections.abc import Iterable
+from dataclasses import replace
 
+from edge import trust
 from edge.api.deployments import Revision
 from edge.api.nodes import ReplicaRow
 from edge.ctl.fleet.fleet import Fleet
-from edge.ctl.rollout import lineage
 from edge.ctl.rollout.outcome import TAKEN_BACK
-from edge.documents import Deployment
+from edge.documents import Deployment, Tombstone
 from edge.errors import RequestError, TrustError
+from edge.trust import Head, Ledger, Refused
+
+NOTHING = "sha256:" + "0" * 64
+Version = Deployment | Tombstone
 
 
 def version(
     opened: Fleet, newest: Deployment, number: int, rows: Iterable[Revision]
 ) -> Deployment:
-    """Return an old version; raise `TrustError` unless the newest one leads to it.
+    """Fetch an old revision; raise `TrustError` if it cannot be verified.
 
-    ``rows`` is the hub's list of what it keeps.
+    ``rows`` is the hub's list of stored revisions.
     """
     between = sorted(row.version for row in rows if number <= row.version)
-    shown = (
+    documents = (
         opened.hub.revision(newest.name, each)
         for each in reversed(between)
         if each < newest.version
     )
-    found = lineage.find(newest, shown, opened.ledger, opened.now())
-    if not isinstance(found, Deployment) or found.version != number:
-        problem = f"cannot trust version {number} of {newest.name}"
-        raise TrustError("wrong-version", f"{problem}: the hub shows another one")
-    return found
+    revision = find(newest, documents, opened.ledger, opened.now())
+    if not isinstance(revision, Deployment) or revision.version != number:
+        problem = f"cannot trust revision {number} of {newest.name}"
+        raise TrustError("wrong-version", f"{problem}: the hub returned another one")
+    return revision
 
 
 def running(
     opened: Fleet, newest: Deployment | None, rows: Iterable[ReplicaRow]
 ) -> tuple[Deployment, ...]:
-    """Return the version to go back to where some run it: a rollout did not get there.
+    """Return the rollback target if some replicas still run it.
 
-    Nothing where the hub has it no more: a plan goes on without.
+    The result is empty if the hub no longer has that revision; a plan works without it.
     """
     if newest is None or not newest.fallback:
         return ()
@@ -44,16 +55,16 @@ def running(
     if all(row.deployment != newest.name or row.revision != old for row in rows):
         return ()
     try:
-        kept = opened.hub.revisions(newest.name)
-        return (version(opened, newest, old, kept),)
+        revisions = opened.hub.revisions(newest.name)
+        return (version(opened, newest, old, revisions),)
     except (RequestError, TrustError):
         return ()
 
 
 def was_taken_back(opened: Fleet, newest: Deployment) -> bool:
-    """Return whether a version got nowhere, so that its content is news once more.
+    """Return whether the revision was rolled back, so redeploying needs a new number.
 
-    Devices never try a version again that was bad there: only a later one.
+    Devices never retry a revision that failed on them.
     """
     if not newest.fallback:
         return False
@@ -61,3 +72,61 @@ def was_taken_back(opened: Fleet, newest: Deployment) -> bool:
     if stage is None or stage.version != newest.version:
         return False
     return stage.phase in TAKEN_BACK
+
+
+def ancestor(
+    data: bytes, child: Version, ledger: Ledger, now: float | None = None
+) -> Version:
+    """Verify that ``data`` is the parent of ``child``; raise `TrustError` if not.
+
+    With ``now`` (epoch seconds), any earlier revision is accepted if its signers are
+    still operators.
+    """
+    verdict = trust.judge(data, _reset_history(ledger, child), now, is_held=True)
+    if isinstance(verdict, Refused):
+        problem = f"cannot trust an old revision of {child.name}: {verdict.problem}"
+        raise TrustError(verdict.reason, problem)
+    document = verdict.document
+    is_same_stream = isinstance(document, Version) and document.stream == child.stream
+    if not isinstance(document, Version) or not is_same_stream:
+        raise _chain_error(child, "the hub returned another document")
+    if document.version >= child.version:
+        raise _chain_error(
+            child, f"the hub returned revision {document.version} instead"
+        )
+    if now is None and verdict.digest != child.parent:
+        raise _chain_error(child, "the hub's document is not its parent")
+    return document
+
+
+def find(
+    newest: Deployment, documents: Iterable[bytes], ledger: Ledger, now: float
+) -> Version:
+    """Verify and return the last of ``documents``: older revisions, newest first.
+
+    Raises `TrustError` if neither the parent chain nor a current operator's signature
+    authenticates it.
+    """
+    revision: Version = newest
+    last, is_chained = b"", True
+    for last in documents:
+        try:
+            revision = ancestor(last, revision, ledger) if is_chained else revision
+        except TrustError:
+            is_chained = False
+    return revision if is_chained else ancestor(last, newest, ledger, now)
+
+
+def _reset_history(ledger: Ledger, child: Version) -> Ledger:
+    """Return the trust ledger with this deployment's history reset, but its owner kept.
+
+    Otherwise every old revision would be rejected as a replay.
+    """
+    head = ledger.head(child.stream)
+    owned = Head(counter=(0,), digest=NOTHING, scope=head.scope if head else "")
+    return replace(ledger, heads={**ledger.heads, child.stream: owned})
+
+
+def _chain_error(child: Version, why: str) -> TrustError:
+    problem = f"cannot trust the parent of {child.name} revision {child.version}: {why}"
+    return TrustError("not-of-this-line", problem)
