@@ -188,6 +188,10 @@ def _broker(options: argparse.Namespace, chosen: Settings) -> int:
         )
         written = export.broker(me, store, wish, time.time())
     print(export.write(options.folder, written), file=sys.stderr)
+    if product := export.UNTESTED.get(options.kind):
+        problem = f"this configuration has not been tested against {product}"
+        remedy = "check it with `edgectl doctor --broker`"
+        print(f"warning: {problem}; {remedy}", file=sys.stderr)
     return 0
 
 

@@ -32,6 +32,8 @@ PRODUCTS = {
     "hivemq": hivemq.texts,
     "ejabberd": ejabberd.texts,
 }
+UNTESTED = {"emqx": "EMQX", "vernemq": "VerneMQ", "hivemq": "HiveMQ"}
+"""Brokers that have never been run with the generated configuration."""
 EDITED = {CONFIG, emqx.CONFIG, vernemq.CONFIG, hivemq.CONFIG, ejabberd.CONFIG}
 """Files of settings: one that is there is somebody's work, and stays."""
 PLAIN = re.compile(r"[A-Za-z0-9/._+-]+")

@@ -1,3 +1,6 @@
+import asyncio
+import os
+
 import pytest
 from msgspec.structs import replace
 
@@ -6,6 +9,7 @@ from edge.names import FleetName
 from hub import cli
 from hub.broker import export, mosquitto_config
 from hub.broker.products.grants import Installation
+from tests.support import desks
 
 AT = Installation(fleet=FleetName("shop"), folder="/etc/b", port=8899, viewers=("tv",))
 
@@ -42,3 +46,27 @@ def test_settings_that_are_there_stay_and_rules_do_not(tmp_path):
     assert (tmp_path / "mosquitto.conf").read_bytes() == b"first"
     assert (tmp_path / "acl").read_bytes() == b"second"
     assert "left mosquitto.conf" in said
+
+
+@pytest.mark.parametrize(
+    ("product", "warns"), [("hivemq", True), ("emqx", True), ("mosquitto", False)]
+)
+def test_the_command_warns_about_untested_brokers(product, warns, tmp_path, capsys):
+    """The warning goes to stderr, and the files are still written."""
+
+    async def adopt():
+        async with desks.open_desk(tmp_path) as writer:
+            await desks.founded(writer)
+
+    desks.make(tmp_path)
+    asyncio.run(adopt())
+    folder, umask = tmp_path / "out", os.umask(0o077)
+    try:
+        with pytest.raises(SystemExit, match="0"):
+            cli.main(
+                ["broker", str(folder), "--for", product, "--state", str(tmp_path)]
+            )
+    finally:
+        os.umask(umask)
+    assert ("has not been tested" in capsys.readouterr().err) is warns
+    assert (folder / "ca.pem").exists()
