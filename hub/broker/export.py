@@ -17,16 +17,37 @@ from edge.errors import ConfigError
 from edge.names import FleetName
 from edge.tls import Validity
 from hub.broker import access, mosquitto_config
-from hub.broker.mosquitto_config import ACL, CA, CERTIFICATE, CONFIG, CRL, KEY
-from hub.broker.products import ejabberd, emqx, hivemq, mosquitto, vernemq
+from hub.broker.mosquitto_config import (
+    ACL,
+    CA,
+    CERTIFICATE,
+    CONFIG,
+    CRL,
+    KEY,
+    BrokerSettings,
+)
+from hub.broker.products import ejabberd, emqx, hivemq, vernemq
 from hub.broker.products.grants import Installation
 from hub.keys import authority
 from hub.keys.identity import SERVER_FOR, Identity
 from hub.store import state, thread
 from hub.store.database import Store
 
+LEFT_TO_ADMIN = ("#", "log_", "persistence", "autosave")
+"""Lines omitted for an external Mosquitto: logging and persistence are its
+administrator's choice, and may be set only once."""
+
+
+def _mosquitto_files(at: Installation) -> Mapping[str, str]:
+    own = mosquitto_config.config(BrokerSettings(folder=at.folder, port=at.port))
+    lines = (
+        e for e in own.splitlines(keepends=True) if not e.startswith(LEFT_TO_ADMIN)
+    )
+    return {CONFIG: "".join(lines), ACL: mosquitto_config.acl(at.fleet, at.viewers)}
+
+
 PRODUCTS = {
-    "mosquitto": mosquitto.texts,
+    "mosquitto": _mosquitto_files,
     "emqx": emqx.texts,
     "vernemq": vernemq.texts,
     "hivemq": hivemq.texts,

@@ -24,14 +24,14 @@ from msgspec import Struct, field
 
 from edge import documents, envelope
 from edge.documents import Assignment, Plan, PlanSlot, SiteMember, schemas
-from edge.documents.voices import Door
+from edge.documents.voices import NUMBER_MAX, Door
 from edge.legible import counted, few
 from edge.model import Facts, Port, ReplicaPlace, Workload
 from edge.names import NodeName, Slot, deployment_of
 from edge.placement import devices
 from edge.services.policy import is_reached_from_afar
 from hub.fleet.devices import Standing
-from hub.placement import doors, moves, numbers
+from hub.placement import doors, moves
 from hub.placement.doors import Meeting
 from hub.placement.moves import Asked, Ground
 
@@ -114,7 +114,7 @@ def plan(known: PlanInput, now: float = 0.0) -> Succession:
     resting: list[float] = []
     movable = _movable(known)
     devices = (each.device for each in known.standings.values())
-    given = numbers.allot(devices, known.last)
+    given = allocate_numbers(devices, known.last)
     sites = _sites(known.standings)
     ways = doors.between(_whereabouts(known, sites, given), known.ground.deployments)
     for site, members in sorted(sites.items()):
@@ -142,6 +142,28 @@ def plan(known: PlanInput, now: float = 0.0) -> Succession:
 def rest(members: int) -> float:
     """Return the seconds between two plans of a site of so many devices."""
     return members**2 / TOLD_EACH_SECOND
+
+
+def allocate_numbers(
+    devices: Iterable[str], last: Mapping[str, Plan]
+) -> dict[str, int]:
+    """Give each device a unique number, from which its containers' addresses derive.
+
+    ``last`` are the plans of all sites: a device keeps its number while a plan names
+    it. When all numbers are taken, a new device gets 0, which means none.
+    """
+    wanted = sorted(devices)
+    owners: dict[int, str] = {}
+    for _, plan in sorted(last.items()):
+        for member in plan.members:
+            if member.number:
+                owners.setdefault(member.number, member.device)
+    held = {device: number for number, device in owners.items()}
+    taken = {held[device] for device in wanted if device in held}
+    free = (number for number in range(1, NUMBER_MAX + 1) if number not in taken)
+    return {
+        device: held[device] if device in held else next(free, 0) for device in wanted
+    }
 
 
 def _sites(standings: Mapping[NodeName, Standing]) -> dict[str, list[Standing]]:

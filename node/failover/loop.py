@@ -18,10 +18,11 @@ from edge.errors import RuntimeFailure, StoreError, WireError
 from edge.model import Neighbour
 from edge.names import Slot
 from netmesh.view import Roster, View
+from node.containers.processes import started_at
 from node.desired.agent import Agent
 from node.desired.decide import SiteWord
 from node.desired.site import Papers
-from node.failover import companies, own, takeover_order
+from node.failover import companies, takeover_order
 from node.failover.claims import WITHDRAWN, Announced
 from node.failover.decide import Failover
 from node.failover.owners import Owner, Saved, Tenure
@@ -374,7 +375,18 @@ class Site:
         )
 
     def _own(self, slot: Slot) -> Own:
-        return own.look(self.agent, slot, self.clock())
+        here, now = self.agent.here, self.clock()
+        alive = [e for e in here.containers if e.slot == slot and e.is_running]
+        starts = (started_at(each.pid) for each in alive)
+        since = min((each for each in starts if each is not None), default=None)
+        return Own(
+            is_running=bool(alive) or slot in here.busy,
+            is_healthy=here.serves(slot) > 0,
+            running_for=max(0.0, now - since) if since is not None else 0.0,
+            is_prepared=self.agent.is_prepared(slot),
+            version=self.agent.version(slot),
+            ended=here.ended(slot),
+        )
 
     def _meet(self) -> None:
         """Tell the mesh who belongs here, when that changed."""

@@ -7,7 +7,7 @@ from hypothesis import strategies as st
 from msgspec.structs import replace
 
 from edge import documents, model
-from edge.documents import Assignment, Plan, schemas
+from edge.documents import Assignment, Plan, SiteMember, schemas
 from edge.model import MIB
 from edge.names import NodeName
 from hub.fleet.devices import Standing
@@ -407,3 +407,42 @@ def test_slots_of_sites_are_planned_once_all_devices_read_of_them() -> None:
     assert schemas.needed(only(made))[0] < schemas.newest()
     said = "no neighbour takes web/web~home over: upgrade edge-node of n2"
     assert made.problems == (("home", said),)
+
+
+DEVICE_IDS = st.sets(st.sampled_from([f"d-{number:024x}" for number in range(12)]))
+
+
+def numbered_plan(site, given):
+    """What was signed for a site: number by device."""
+    members = tuple(
+        SiteMember(name=f"n{device[-1]}", device=device, number=number)
+        for device, number in given.items()
+    )
+    return Plan(fleet="shop", site=site, generation=1, term=1, seq=1, members=members)
+
+
+@given(st.lists(DEVICE_IDS, max_size=6))
+def test_a_device_keeps_its_number(fleets):
+    """Whoever comes and goes, and at whichever site."""
+    last, before = {}, {}
+    for devices in fleets:
+        found = site_plans.allocate_numbers(devices, last)
+        assert found.keys() == devices
+        assert len(set(found.values())) == len(devices)
+        assert 0 not in found.values()
+        assert all(found[each] == before[each] for each in devices & before.keys())
+        here = {each: found[each] for each in devices if int(each[-1], 16) % 2}
+        there = {each: found[each] for each in devices if each not in here}
+        last, before = (
+            {"a": numbered_plan("a", here), "b": numbered_plan("b", there)},
+            found,
+        )
+
+
+def test_two_that_were_given_one_number_get_two():
+    """A restored hub may have done that."""
+    one, other = (f"d-{number:024x}" for number in (1, 2))
+    found = site_plans.allocate_numbers(
+        [one, other], {"a": numbered_plan("a", {one: 5, other: 5})}
+    )
+    assert sorted(found.values()) == [1, 5]
