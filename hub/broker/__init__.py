@@ -1,1 +1,1 @@
-"""Open this to change Mosquitto, who may connect, what is published."""
+"""The MQTT broker: Mosquitto supervision, access control and publishing."""

@@ -1,13 +1,13 @@
-"""Who may connect to the broker: revoked devices are cut off, dashboards let in.
+"""Broker access control: disconnects revoked devices and admits dashboard clients.
 
-- The revocation list names every certificate a revoked device still holds. The broker
-  takes it without a restart; then whoever is connected under a revoked name is evicted.
-- It is made from the database at each start and once a day, so that no crash between a
-  revocation and its list leaves a device connected.
-- For a broker that is not ours the list is at ``/v1/crl``. Until it has that, a
-  revoked device that comes back is evicted whenever it says something.
-- Revoked dashboards are on the list too, and are evicted. A dashboard publishes
-  nothing, so at a broker that is not ours the eviction is repeated on a timer.
+- The revocation list (CRL) names every certificate that a revoked device still holds.
+  The broker reloads it without a restart; then clients with a revoked name are evicted.
+- The list is rebuilt from the database at each start and daily, so a crash right after
+  a revocation cannot leave a device connected.
+- An external broker fetches the list from ``/v1/crl``. Until it has, a revoked device
+  that reconnects is evicted whenever it publishes.
+- Revoked dashboards are listed and evicted too. A dashboard publishes nothing, so on an
+  external broker its eviction is repeated on a timer.
 """
 
 import asyncio
@@ -29,9 +29,9 @@ from hub.store.state import State
 
 RENEWED_EVERY = 24 * 3600.0
 AGAIN_AFTER = 1.0
-"""Seconds until an eviction that failed is tried again."""
+"""Seconds before a failed eviction is retried."""
 TOLD_WITHIN = 2.0
-"""Seconds for the broker to pass a revocation on before it closes the connection."""
+"""Seconds allowed for delivering a revocation before the connection is closed."""
 EVICT_VIEWERS_EVERY = 300.0
 """Seconds between evictions of revoked dashboards at an external broker. Reloading its
 revocation list does not close a connection that was opened just before."""
@@ -39,7 +39,7 @@ CRL = "crl.pem"
 
 
 class Door(Struct, frozen=True, kw_only=True):
-    """The broker's address as the hub reaches it, and the broker if it is ours."""
+    """How the hub reaches the broker; ``mosquitto`` is set for the built-in one."""
 
     host: str
     port: int
@@ -47,15 +47,15 @@ class Door(Struct, frozen=True, kw_only=True):
     mosquitto: Mosquitto | None = None
 
 
-def material(desk: Desk, state: State, now: float) -> Material:
-    """Return what the hub's own broker shows and whom it refuses."""
-    me = desk.identity
+def material(writer: Desk, state: State, now: float) -> Material:
+    """Return the certificates, CRL and dashboard names for the built-in broker."""
+    hub_keys = writer.identity
     serials = state.revoked_serials(now)
     return Material(
-        ca=me.ca_pem,
-        certificate=me.server,
-        key=me.server_key,
-        crl=authority.crl(me.ca, serials, now, number=int(now)),
+        ca=hub_keys.ca_pem,
+        certificate=hub_keys.server,
+        key=hub_keys.server_key,
+        crl=authority.crl(hub_keys.ca, serials, now, number=int(now)),
         viewers=viewers(state, now),
     )
 
@@ -74,7 +74,7 @@ def viewers(state: State, now: float) -> tuple[str, ...]:
 
 
 class Admission(Struct, kw_only=True):
-    """The loop that keeps the door; ``evicted`` are names that were cut off."""
+    """Keeps the broker's CRL current and evicts revoked clients."""
 
     desk: Desk
     door: Door
@@ -83,18 +83,18 @@ class Admission(Struct, kw_only=True):
     evicted_serials: set[int] = field(default_factory=set)
     """Revoked dashboard certificates whose name was evicted since."""
     missed: set[str] = field(default_factory=set)
-    """Names that could not be reached so far; told once."""
+    """Names whose eviction failed; the event for each is emitted once."""
     shown: tuple[object, ...] = ()
-    """What the broker was told last, and on which day."""
+    """Identifies the credentials last given to the broker, and the day."""
 
     async def run(self) -> None:
-        """Look whenever somebody was revoked or let in, and daily, until cancelled."""
+        """Reconcile after each revocation or new dashboard, and periodically."""
         due = self.desk.agenda.to_admit
         due.set()
-        every = RENEWED_EVERY if self.door.mosquitto else EVICT_VIEWERS_EVERY
+        interval = RENEWED_EVERY if self.door.mosquitto else EVICT_VIEWERS_EVERY
         while True:
             with suppress(TimeoutError):
-                async with asyncio.timeout(every):
+                async with asyncio.timeout(interval):
                     await due.wait()
             due.clear()
             if await self.look():
@@ -102,14 +102,14 @@ class Admission(Struct, kw_only=True):
             await asyncio.sleep(AGAIN_AFTER if due.is_set() else 0)
 
     async def look(self) -> frozenset[str]:
-        """Bring the list up to date and evict; return who could not be reached."""
+        """Update the CRL and evict revoked clients; return the names that failed."""
         intruders, self.desk.agenda.intruders = self.desk.agenda.intruders, set()
         self.evicted -= intruders
-        for name in intruders:  # its machine of a cluster may lack the revocation
+        for name in intruders:  # its cluster node may lack the revocation
             self.desk.agenda.publish_to_connected(name)
         async with self.desk.settled() as state:
             now = self.desk.clock()
-            todo = [
+            to_evict = [
                 name
                 for name in enrolment.revoked_names(state.ledger)
                 if name not in self.evicted
@@ -119,23 +119,24 @@ class Admission(Struct, kw_only=True):
             server = self.desk.identity.server
             valid, revoked = viewers(state, now), state.revoked_viewers(now)
             key = (serials, valid, today, server)
-            told = material(self.desk, state, now) if key != self.shown else None
-        if todo:
-            # An honest device that hears of its end stops its work; nobody else can.
+            credentials = material(self.desk, state, now) if key != self.shown else None
+        if to_evict:
+            # Deliver the revocation first: only the device itself can stop its
+            # workloads.
             with suppress(TimeoutError):
                 async with asyncio.timeout(TOLD_WITHIN):
                     await self.desk.agenda.fleet_told.wait()
-        if told is not None:
-            await self._tell(told)
+        if credentials is not None:
+            await self._apply(credentials)
             self.shown = key
-        results = await asyncio.gather(*(self._evict(name, now) for name in todo))
-        failed = {n for n, done in zip(todo, results, strict=True) if not done}
+        results = await asyncio.gather(*(self._evict(name, now) for name in to_evict))
+        failed = {n for n, done in zip(to_evict, results, strict=True) if not done}
         return frozenset(failed | await self._evict_viewers(revoked, valid, now))
 
-    async def _tell(self, told: Material) -> None:
-        files.write(self.folder / CRL, told.crl)
+    async def _apply(self, credentials: Material) -> None:
+        files.write(self.folder / CRL, credentials.crl)
         if self.door.mosquitto is not None:
-            await self.door.mosquitto.reload(told)
+            await self.door.mosquitto.reload(credentials)
 
     async def _evict_viewers(
         self, revoked: list[Issued], valid: tuple[str, ...], now: float
@@ -164,20 +165,20 @@ class Admission(Struct, kw_only=True):
         if not await self._disconnect(name, now):
             return False
         self.evicted.add(name)
-        self.desk.tell("revoked", name, "closed its connection to the broker")
-        # Its last will is its last word; nothing of it stays on the broker.
+        self.desk.tell("revoked", name, "disconnected from the broker")
+        # The eviction publishes its last will; clear its retained messages again.
         self.desk.agenda.publish_again(name)
         return True
 
     async def _disconnect(self, name: str, now: float) -> bool:
-        shown = authority.issue_eviction(self.desk.identity.ca, name, now)
+        credentials = authority.issue_eviction(self.desk.identity.ca, name, now)
         context = tls.identified_context(
-            self.desk.identity.ca_pem, shown.certificate, shown.key
+            self.desk.identity.ca_pem, credentials.certificate, credentials.key
         )
-        door = self.door
+        endpoint = self.door
         try:
             await mosquitto.evict(
-                door.host, door.port, name, tls=context, judge=door.judge
+                endpoint.host, endpoint.port, name, tls=context, judge=endpoint.judge
             )
         except (Unreachable, TrustError) as error:
             self.desk.backlog.counters["eviction: failed"] += 1

@@ -1,10 +1,10 @@
-"""A child process that never outlives the hub, and runs as less than root.
+"""Runs an unprivileged child process that never outlives the hub.
 
-- ``setpriv`` asks the kernel to kill it when the hub ends, after it took another
-  account: changing accounts later would cancel that. SIGKILL, because a program that
-  is just starting may miss anything milder (Mosquitto does).
-- A file keeps its number and start time, so that a hub that comes back after worse
-  (the machine's process table is the same) ends what it left, and nothing else.
+- ``setpriv`` switches the account and then asks the kernel to kill the child when the
+  hub exits; switching later would clear that request. It uses SIGKILL, because a
+  starting program may miss other signals (Mosquitto does).
+- A PID file records the child's PID and start time. A restarted hub uses both to stop a
+  leftover child, and never another process with the same PID.
 """
 
 import asyncio
@@ -22,7 +22,7 @@ from edge.errors import ConfigError
 PROC = Path("/proc")
 START_FIELD = 19  # proc(5): field 22 of stat, counted from after the ")" of the name
 RECORD_MAX = 64  # bytes: two numbers
-END_WITHIN = 5.0  # seconds to finish its work and go before it is killed
+END_WITHIN = 5.0  # seconds from SIGTERM to SIGKILL
 ASK_EVERY = 0.5
 LOOK_EVERY = 0.02
 
@@ -33,88 +33,86 @@ def find(program: str) -> str:
     Daemons live in /usr/sbin, which is not on everybody's PATH.
     """
     path = f"{os.environ.get('PATH', os.defpath)}:/usr/sbin:/sbin"
-    found = shutil.which(program, path=path)
-    if found is None:
+    executable = shutil.which(program, path=path)
+    if executable is None:
         problem = f"cannot start {program}: there is no such program on this machine"
         raise ConfigError(f"{problem}; install its Debian package")
-    return found
+    return executable
 
 
 def tied(argv: tuple[str, ...], account: str = "") -> tuple[str, ...]:
-    """Return the command that runs ``argv`` so that it ends with this process.
+    """Wrap ``argv`` in ``setpriv`` so that it is killed when this process exits.
 
-    ``account`` is whom it becomes; empty stays who we are.
+    ``account`` is the user to run as; empty keeps the current user.
     """
-    words = [find("setpriv"), "--pdeathsig", "KILL"]
+    wrapper = [find("setpriv"), "--pdeathsig", "KILL"]
     if account:
-        found = pwd.getpwnam(account)
-        words += [f"--reuid={found.pw_uid}", f"--regid={found.pw_gid}"]
-        words += ["--clear-groups", "--no-new-privs"]
-    return (*words, "--", *argv)
+        entry = pwd.getpwnam(account)
+        wrapper += [f"--reuid={entry.pw_uid}", f"--regid={entry.pw_gid}"]
+        wrapper += ["--clear-groups", "--no-new-privs"]
+    return (*wrapper, "--", *argv)
 
 
 def has_account(account: str, folder: Path) -> bool:
-    """Return whether we may become ``account``, and it could reach ``folder``."""
+    """Return whether we can switch to ``account`` and it can access ``folder``."""
     if os.geteuid() != 0 or account not in {entry.pw_name for entry in pwd.getpwall()}:
         return False
-    above = (parent for parent in folder.parents if parent.exists())
-    return all(parent.stat().st_mode & 0o001 for parent in above)
+    parents = (parent for parent in folder.parents if parent.exists())
+    return all(parent.stat().st_mode & 0o001 for parent in parents)
 
 
 def give(path: Path, account: str, *, whole: bool) -> None:
-    """Let ``account`` read ``path`` (its group), or own the ``whole`` of it.
+    """Set the group of ``path`` to the account's, and optionally the owner too.
 
-    An empty account changes nothing. Links are not followed.
+    An empty account changes nothing. Symlinks are not followed.
     """
     if account:
-        found = pwd.getpwnam(account)
-        owner = found.pw_uid if whole else -1
-        os.chown(path, owner, found.pw_gid, follow_symlinks=False)
+        entry = pwd.getpwnam(account)
+        owner = entry.pw_uid if whole else -1
+        os.chown(path, owner, entry.pw_gid, follow_symlinks=False)
 
 
 def raise_descriptors(pid: int, count: int) -> None:
     """Let a process open ``count`` files, or as many as the machine allows."""
-    with suppress(
-        OSError, ValueError
-    ):  # not ours to raise here: the unit's limit holds
+    with suppress(OSError, ValueError):  # not permitted: the unit's limit applies
         _, hard = resource.prlimit(pid, resource.RLIMIT_NOFILE)
         soft = count if hard == resource.RLIM_INFINITY else min(count, hard)
         resource.prlimit(pid, resource.RLIMIT_NOFILE, (soft, hard))
 
 
-def remember(record: Path, pid: int) -> None:
-    """Write down which process is ours."""
-    files.write(record, f"{pid} {_started(pid)}".encode())
+def remember(pid_file: Path, pid: int) -> None:
+    """Record the child's PID and start time."""
+    files.write(pid_file, f"{pid} {_start_time(pid)}".encode())
 
 
-async def end_orphan(record: Path) -> bool:
-    """End the process that an earlier hub left behind; return whether there was one."""
-    written = (files.read(record, at_most=RECORD_MAX) or b"").split()
-    if len(written) != 2 or not all(word.isdigit() for word in written):  # noqa: PLR2004
+async def end_orphan(pid_file: Path) -> bool:
+    """Stop a child left behind by an earlier hub; return whether there was one."""
+    fields = (files.read(pid_file, at_most=RECORD_MAX) or b"").split()
+    if len(fields) != 2 or not all(word.isdigit() for word in fields):  # noqa: PLR2004
         return False
-    pid, started = (int(word) for word in written)
-    if not started or _started(pid) != started:
+    pid, started = (int(word) for word in fields)
+    if not started or _start_time(pid) != started:
         return False
     for number in (signal.SIGTERM, signal.SIGKILL):
         with suppress(ProcessLookupError):
             os.kill(pid, number)
-        if await _is_gone(pid, started):
+        if await _wait_for_exit(pid, started):
             break
-    files.remove(record)
+    files.remove(pid_file)
     return True
 
 
 async def end(
     process: asyncio.subprocess.Process, *, within: float = END_WITHIN
 ) -> None:
-    """End a child of ours: politely, again and again, and after ``within`` s not."""
+    """Stop a child with repeated SIGTERM, and with SIGKILL after ``within`` seconds."""
     for _ in range(max(1, round(within / ASK_EVERY))):
         if process.returncode is not None:
             return
-        # Again, because Mosquitto forgets a signal that comes while it starts.
+        # Repeated, because Mosquitto ignores a signal that arrives while it starts.
         process.terminate()
-        # Our task is cancelled by now, and then the `asyncio.timeout` of Debian 12's
-        # Python (3.11.2) cancels it once more.
+        # This task is already cancelled, and `asyncio.timeout` in Debian 12's Python
+        # (3.11.2) would cancel it a second time.
         with suppress(TimeoutError):
             await asyncio.wait_for(process.wait(), ASK_EVERY)
     with suppress(ProcessLookupError):
@@ -122,18 +120,18 @@ async def end(
     await process.wait()
 
 
-async def _is_gone(pid: int, started: int) -> bool:
+async def _wait_for_exit(pid: int, started: int) -> bool:
     try:
         async with asyncio.timeout(END_WITHIN):
-            while _started(pid) == started:  # noqa: ASYNC110 - not our child: no signal
+            while _start_time(pid) == started:  # noqa: ASYNC110 - not our child: no signal
                 await asyncio.sleep(LOOK_EVERY)
     except TimeoutError:
         return False
     return True
 
 
-def _started(pid: int) -> int:
-    """Return when a process started, in ticks since boot; 0 when it is not there."""
+def _start_time(pid: int) -> int:
+    """Return a process's start time in ticks since boot, or 0 if it is not running."""
     try:
         fields = (PROC / str(pid) / "stat").read_text().rpartition(")")[2].split()
     except OSError:

@@ -1,9 +1,9 @@
-"""What a broker that is not the hub's needs to serve the fleet.
+"""Exports the files that an external MQTT broker needs (``edge-hub broker``).
 
-A certificate of the fleet's CA for its own key, the CA that devices' certificates come
-from, the revocation list, and rules and settings in the words of its product.
+These are a key and a certificate from the fleet's CA, the CA certificate, the
+revocation list, and access rules and settings in the broker's own format.
 
-The list ages: ``GET /v1/crl`` has the one to use from then on.
+The exported revocation list goes out of date; ``GET /v1/crl`` serves the current one.
 """
 
 import re
@@ -38,12 +38,17 @@ LEFT_TO_ADMIN = ("#", "log_", "persistence", "autosave")
 administrator's choice, and may be set only once."""
 
 
-def _mosquitto_files(at: Installation) -> Mapping[str, str]:
-    own = mosquitto_config.config(BrokerSettings(folder=at.folder, port=at.port))
-    lines = (
-        e for e in own.splitlines(keepends=True) if not e.startswith(LEFT_TO_ADMIN)
+def _mosquitto_files(broker: Installation) -> Mapping[str, str]:
+    builtin = mosquitto_config.config(
+        BrokerSettings(folder=broker.folder, port=broker.port)
     )
-    return {CONFIG: "".join(lines), ACL: mosquitto_config.acl(at.fleet, at.viewers)}
+    lines = (
+        e for e in builtin.splitlines(keepends=True) if not e.startswith(LEFT_TO_ADMIN)
+    )
+    return {
+        CONFIG: "".join(lines),
+        ACL: mosquitto_config.acl(broker.fleet, broker.viewers),
+    }
 
 
 PRODUCTS = {
@@ -56,60 +61,66 @@ PRODUCTS = {
 UNTESTED = {"emqx": "EMQX", "vernemq": "VerneMQ", "hivemq": "HiveMQ"}
 """Brokers that have never been run with the generated configuration."""
 EDITED = {CONFIG, emqx.CONFIG, vernemq.CONFIG, hivemq.CONFIG, ejabberd.CONFIG}
-"""Files of settings: one that is there is somebody's work, and stays."""
+"""Configuration files that an administrator may have edited; never overwritten."""
 PLAIN = re.compile(r"[A-Za-z0-9/._+-]+")
-"""A path that reads the same in the languages of all products."""
+"""A path that needs no quoting in any broker's configuration format."""
 
 
 class Export(Struct, frozen=True, kw_only=True):
-    """Where to write, and for which broker."""
+    """The output folder, and the broker to export for."""
 
     folder: Path
     hosts: tuple[str, ...]
     port: int
     product: str = ""
-    """Empty: Mosquitto's rules, without settings."""
+    """If empty, only Mosquitto's access rules are written, without settings."""
 
 
-def broker(me: Identity, store: Store, wish: Export, now: float) -> Mapping[str, bytes]:
-    """Return the files by name; raise `ConfigError` for a hub nobody adopted."""
-    known = state.restore(me.key.public, thread.read(store))
-    if not known.is_adopted:
+def broker(
+    hub_keys: Identity, store: Store, request: Export, now: float
+) -> Mapping[str, bytes]:
+    """Return the file contents by name; raise `ConfigError` if the hub has no fleet."""
+    hub_state = state.restore(hub_keys.key.public, thread.read(store))
+    if not hub_state.is_adopted:
         problem = "cannot write rules for a broker: the hub belongs to no fleet yet"
         raise ConfigError(f"{problem}; adopt it first")
     key = authority.generate_key()
-    window = Validity(not_before=authority.EPOCH, not_after=now + SERVER_FOR)
-    serials = known.revoked_serials(now)
-    at = Installation(
-        fleet=FleetName(known.ledger.fleet),
-        folder=str(wish.folder.absolute()),
-        port=wish.port,
-        viewers=access.viewers(known, now),
+    validity = Validity(not_before=authority.EPOCH, not_after=now + SERVER_FOR)
+    serials = hub_state.revoked_serials(now)
+    target = Installation(
+        fleet=FleetName(hub_state.ledger.fleet),
+        folder=str(request.folder.absolute()),
+        port=request.port,
+        viewers=access.viewers(hub_state, now),
     )
     return {
-        CA: me.ca_pem,
+        CA: hub_keys.ca_pem,
         KEY: key,
-        CERTIFICATE: authority.issue_server(me.ca, wish.hosts, key, window),
-        CRL: authority.crl(me.ca, serials, now, number=int(now)),
-        **{name: text.encode() for name, text in texts(wish.product, at).items()},
+        CERTIFICATE: authority.issue_server(hub_keys.ca, request.hosts, key, validity),
+        CRL: authority.crl(hub_keys.ca, serials, now, number=int(now)),
+        **{
+            name: text.encode() for name, text in texts(request.product, target).items()
+        },
     }
 
 
-def texts(product: str, at: Installation) -> Mapping[str, str]:
-    """Return rules and settings; raise `ConfigError` for a folder they cannot name."""
+def texts(product: str, broker: Installation) -> Mapping[str, str]:
+    """Render the rules and settings; raise `ConfigError` if the path needs quoting."""
     if not product:
-        return {ACL: mosquitto_config.acl(at.fleet, at.viewers)}
-    if not PLAIN.fullmatch(at.folder):
-        problem = f"cannot name the folder {at.folder!r} in a broker's settings"
+        return {ACL: mosquitto_config.acl(broker.fleet, broker.viewers)}
+    if not PLAIN.fullmatch(broker.folder):
+        problem = f"cannot use the folder {broker.folder!r} in a broker's settings"
         raise ConfigError(f"{problem}: choose one of letters, digits and . _ + -")
-    return PRODUCTS[product](at)
+    return PRODUCTS[product](broker)
 
 
-def write(folder: Path, made: Mapping[str, bytes]) -> str:
-    """Write the files, and return a sentence that says which."""
-    kept = [name for name in made if name in EDITED and (folder / name).exists()]
-    fresh = sorted(made.keys() - kept)
-    for name in fresh:
-        files.write(folder / name, made[name])
-    left = "".join(f"; left {name} as it is" for name in kept)
-    return f"wrote {', '.join(fresh)} to {folder}{left}"
+def write(folder: Path, contents: Mapping[str, bytes]) -> str:
+    """Write the files and return a summary for the user."""
+    existing = [
+        name for name in contents if name in EDITED and (folder / name).exists()
+    ]
+    to_write = sorted(contents.keys() - existing)
+    for name in to_write:
+        files.write(folder / name, contents[name])
+    skipped = "".join(f"; left {name} unchanged" for name in existing)
+    return f"wrote {', '.join(to_write)} to {folder}{skipped}"

@@ -1,7 +1,7 @@
-"""The hub's end of the broker: hears every device, keeps what they read.
+"""The hub's MQTT client: receives device messages and publishes the desired state.
 
-Starts when the hub is adopted and runs until the daemon ends. A connection that comes
-back may be to a broker that lost everything: all of it is published again.
+It starts once the hub is adopted and runs until the daemon exits. After a reconnect
+everything is published again, because the broker may have lost its data.
 """
 
 import asyncio
@@ -28,91 +28,107 @@ from hub.settings import Settings
 
 BROKER_FOLDER = "broker"
 BEACON_EVERY = 1800.0
-"""Seconds between the hub's words that what it published is fresh. A device stores each
-of them, which writes 200 kB to its flash; an idle one writes nothing else."""
+"""Seconds between hub beacons, which prove that the published state is fresh.
+
+Storing one writes 200 kB to a device's flash; an idle device writes nothing else.
+"""
 KEEPALIVE = 10
-"""Seconds; a broker that lost its power says nothing, and this is how long the hub
-takes to find out, twice at most. Devices, who pay for each ping, wait longer."""
+"""Seconds.
+
+The hub notices a broker that lost power within twice this time. Devices use a longer
+interval, because each ping costs them traffic.
+"""
 SESSION_FOR = 3600
-"""Seconds the broker keeps what devices say for a hub that is away."""
+"""Seconds for which the broker queues device messages while the hub is down."""
 QUEUE_MAX = 128
-"""Messages the broker may send ahead; one takes the hub about 0.3 ms."""
+"""Unacknowledged messages the broker may send; each takes the hub about 0.3 ms."""
 READY_FOR = 3.0
-"""Seconds until devices are told again to be ready: Podman's service stays for five."""
+"""Seconds between wake-up messages to devices; Podman's service stays up for five."""
 READY_MAX = 250
-"""Devices of a fleet that are told: each pays 60 bytes and a tenth of a second, whether
-anything comes for it or not."""
-AGAIN_AFTER = 1.0  # seconds, when the database did not take a beacon
+"""Largest fleet that gets wake-up messages.
+
+Each costs every device 60 bytes and a tenth of a second, even if the deploy does not
+affect it.
+"""
+AGAIN_AFTER = 1.0  # seconds, after a beacon could not be stored
 CALL_TRIES, CALL_AGAIN = 20, 0.25
-"""How often, and after how many seconds, a part of a call is published again."""
+"""Attempts to publish a frame of a remote call, and the seconds between them."""
 
 Say = Callable[[str], None]
 
 
 @dataclass(slots=True, kw_only=True)
 class Link:
-    """One hub at one broker, its own child or another's."""
+    """The hub's connection to its built-in or external broker."""
 
     desk: Desk
     settings: Settings
     rng: Random
     say: Say
     check: Check | None = None
-    """Whether we still lead: our connection would throw the next leader out."""
+    """Confirms that this hub is still the leader before it connects; otherwise its
+    connection would disconnect the new leader."""
     starts: int = 0
-    """How often the hub's own broker had been started when we connected last."""
+    """The built-in broker's start count at the time of the last connect."""
 
     def __post_init__(self) -> None:
-        """Know that nothing is known yet of who is there."""
+        """Mark device presence as unknown until the first connect."""
         self.desk.state.listens_since = math.inf
 
     async def run(self) -> None:
-        """Serve until cancelled; raise `ConfigError` if there is no such broker."""
+        """Run until cancelled; raise `ConfigError` if the broker program is missing."""
         await self.desk.adopted.wait()
-        own = await self._own_broker()
-        settings = self._connection()
-        door = Door(
+        builtin = await self._builtin_broker()
+        settings = self._connection_settings()
+        endpoint = Door(
             host=settings.host,
             port=settings.port,
-            judge=self._judge,
-            mosquitto=own,
+            judge=self._verify_certificate,
+            mosquitto=builtin,
         )
-        gate = Admission(desk=self.desk, door=door, folder=self.settings.state)
-        if own is not None:  # a broker that starts with us has no old connections
-            gate.evicted.update(enrolment.revoked_names(self.desk.state.ledger))
+        controller = Admission(
+            desk=self.desk, door=endpoint, folder=self.settings.state
+        )
+        if builtin is not None:  # a freshly started broker has no old connections
+            controller.evicted.update(enrolment.revoked_names(self.desk.state.ledger))
             revoked = self.desk.state.revoked_viewers(self.desk.clock())
-            gate.evicted_serials.update(each.serial for each in revoked)
+            controller.evicted_serials.update(each.serial for each in revoked)
         async with asyncio.TaskGroup() as tasks:
-            if own is not None:
-                tasks.create_task(own.run())
-                await own.ready.wait()
+            if builtin is not None:
+                tasks.create_task(builtin.run())
+                await builtin.ready.wait()
             async with Broker(settings, rng=self.rng, check=self.check) as broker:
-                publisher = Publisher(self.desk, broker, is_own=own is not None)
-                examiner = Examiner(self.desk, broker, settings)
-                tasks.create_task(examiner.run())
-                calls = self._pass_calls(broker)
-                beside = self._beacons(), self._make_ready(broker), calls
-                for loop in (gate.run(), publisher.run(), publisher.repeat(), *beside):
+                publisher = Publisher(self.desk, broker, is_own=builtin is not None)
+                checks = Examiner(self.desk, broker, settings)
+                tasks.create_task(checks.run())
+                calls = self._forward_calls(broker)
+                timers = self._beacon_loop(), self._wake_devices(broker), calls
+                for loop in (
+                    controller.run(),
+                    publisher.run(),
+                    publisher.repeat(),
+                    *timers,
+                ):
                     tasks.create_task(loop)
                 await broker.subscribe(*topics.for_hub(self._fleet))
                 await broker.subscribe(topics.telemetry(self._fleet), qos=0)
                 async for event in broker:
-                    if isinstance(event, Message) and _is_handing_in(event):
-                        await self._hand_in(event)
-                    elif not examiner.takes(event):
-                        self._take(event, publisher, own)
+                    if isinstance(event, Message) and _is_document_upload(event):
+                        await self._receive_documents(event)
+                    elif not checks.takes(event):
+                        self._handle_event(event, publisher, builtin)
 
-    async def _hand_in(self, message: Message) -> None:
+    async def _receive_documents(self, message: Message) -> None:
         try:
             await self.desk.hand_in(message)
         except StoreError as error:
             self.say(str(error))  # the device is asked again
 
-    def _take(
+    def _handle_event(
         self,
         event: Connected | Disconnected | Message,
         publisher: Publisher,
-        own: Mosquitto | None,
+        builtin: Mosquitto | None,
     ) -> None:
         match event:
             case Message():
@@ -125,44 +141,47 @@ class Link:
                 self.desk.hear(event)
             case Connected():
                 self.say("connected to the broker")
-                self.desk.tell("connected", "broker", "publishing everything again")
-                self._listen(own)
+                self.desk.tell(
+                    "connected", "broker", "republishing all retained messages"
+                )
+                self._record_connect(builtin)
                 publisher.start_over()
             case Disconnected():
                 self.say(f"not connected to the broker: {event.reason}")
                 self.desk.tell("disconnected", "broker", event.reason)
 
-    def _listen(self, own: Mosquitto | None) -> None:
-        """Note since when devices are heard; the broker kept what was said meanwhile.
+    def _record_connect(self, builtin: Mosquitto | None) -> None:
+        """Record since when the hub has been receiving messages without a gap.
 
-        One that started with us had nobody connected. Another's may have lost last
-        wills: who does not answer what is published now is away.
+        The broker queues messages while the hub is away. A freshly started built-in
+        broker has no clients. An external broker may have lost last wills, so a device
+        that does not answer what is published now counts as offline.
         """
         state, now = self.desk.state, self.desk.clock()
-        is_other = own is not None and own.starts != self.starts
-        if own is not None and is_other:
-            self.starts, state.broker_since = own.starts, now
-        if own is None:
+        is_restarted = builtin is not None and builtin.starts != self.starts
+        if builtin is not None and is_restarted:
+            self.starts, state.broker_since = builtin.starts, now
+        if builtin is None:
             state.broker_since = now
-        if is_other or math.isinf(state.listens_since):
+        if is_restarted or math.isinf(state.listens_since):
             state.listens_since = now
             self.desk.agenda.to_decide.set()
 
-    async def _pass_calls(self, broker: Broker) -> None:
-        """Hand on what operators say; what is lost with a connection ends its call."""
+    async def _forward_calls(self, broker: Broker) -> None:
+        """Forward operators' call frames to devices; a lost frame ends its call."""
         while True:
             outgoing = await self.desk.calls.to_devices.get()
             topic = topics.call(self._fleet, NodeName(outgoing.node))
-            for _ in range(CALL_TRIES):  # one that comes twice is passed over
-                told = await broker.publish(topic, outgoing.frame)
-                if told is not Delivery.OFFLINE:
+            for _ in range(CALL_TRIES):  # devices ignore duplicates
+                delivery = await broker.publish(topic, outgoing.frame)
+                if delivery is not Delivery.OFFLINE:
                     break
                 await asyncio.sleep(CALL_AGAIN)
-            if not told:
+            if not delivery:
                 self.desk.calls.close(outgoing.frame[: frames.ID_BYTES])
 
-    async def _make_ready(self, broker: Broker) -> None:
-        """Have devices wake Podman while an operator's program is still loading."""
+    async def _wake_devices(self, broker: Broker) -> None:
+        """Ask devices to wake Podman while `edgectl deploy` is still starting."""
         is_deploying = self.desk.agenda.is_deploying
         while True:
             await is_deploying.wait()
@@ -171,7 +190,7 @@ class Link:
                 await broker.publish(topics.soon(self._fleet), b"{}", qos=0)
                 await asyncio.sleep(READY_FOR)
 
-    async def _beacons(self) -> None:
+    async def _beacon_loop(self) -> None:
         while True:
             try:
                 await self.desk.beacon()
@@ -181,40 +200,42 @@ class Link:
             else:
                 await asyncio.sleep(BEACON_EVERY)
 
-    async def _own_broker(self) -> Mosquitto | None:
+    async def _builtin_broker(self) -> Mosquitto | None:
         if not self.settings.is_supervising:
             return None
-        place = self.settings.own_broker
+        address = self.settings.own_broker
         config = mosquitto_config.BrokerSettings(
             folder=str(self.settings.state / BROKER_FOLDER),
-            port=place.port,
-            address=place.host,
+            port=address.port,
+            address=address.host,
         )
-        told = mosquitto.Supervision(
+        supervision = mosquitto.Supervision(
             config=config,
             fleet=self._fleet,
             command=self.settings.mosquitto or (mosquitto.PROGRAM,),
         )
         async with self.desk.settled() as state:
-            shown = access.material(self.desk, state, self.desk.clock())
-        return Mosquitto(told, shown, log=lambda line: self.say(f"broker: {line}"))
+            credentials = access.material(self.desk, state, self.desk.clock())
+        return Mosquitto(
+            supervision, credentials, log=lambda line: self.say(f"broker: {line}")
+        )
 
-    def _connection(self) -> connection.Settings:
-        place = self.settings.broker_connect
+    def _connection_settings(self) -> connection.Settings:
+        address = self.settings.broker_connect
         now = self.desk.clock()
         return connection.Settings(
-            host=place.host,
-            port=place.port,
+            host=address.host,
+            port=address.port,
             client_id=HUB_IDENTITY,
             tls=identity.broker_context(self.desk.identity, now),
-            judge=self._judge,
+            judge=self._verify_certificate,
             clean_start=False,
             session_for=SESSION_FOR,
             keepalive=KEEPALIVE,
             queue_max=QUEUE_MAX,
         )
 
-    def _judge(self, certificate: object) -> None:
+    def _verify_certificate(self, certificate: object) -> None:
         if isinstance(certificate, dict):
             floor = self.desk.state.ledger.floor
             tls.check_validity(certificate, self.desk.clock(), floor)
@@ -224,5 +245,5 @@ class Link:
         return FleetName(self.desk.state.ledger.fleet)
 
 
-def _is_handing_in(message: Message) -> bool:
+def _is_document_upload(message: Message) -> bool:
     return message.topic.endswith("/documents")

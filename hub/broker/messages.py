@@ -1,16 +1,17 @@
-"""What each retained topic should hold, by what the hub has and the devices lack.
+"""Computes each retained topic's content from the documents that a device lacks.
 
-- ``desired``: the node document, then deployments and tombstones, then what its
-  rollouts bring (`hub.rollouts.health_reports`), then the assignment, always and last.
-  Deployments are those assigned, each with the version to go back to before it, and
-  those the device still holds or runs: the newest of them is the cause to stop. So is
-  the end of one whose secrets it holds: it removes them.
-- ``secrets``: what is sealed to the device, assigned deployments first; nothing of
-  deployments that have ended.
-- Only what the device's last report lacks. A newer version there than here, or the
-  same number with another content, is not ours to send; `behind` names it.
-- A message stays under the size of a bundle; the rest follows the next report.
-- A revoked device gets nothing: its topics, and what it said, are cleared.
+- ``desired``: the node document, then deployments and tombstones, then rollout evidence
+  (`hub.rollouts.health_reports`), and always the assignment last. It has the assigned
+  deployments, each preceded by its rollback revision, and those that the device still
+  holds or runs, whose newest revision justifies stopping them. It also has the
+  tombstone of a deployment whose secrets the device holds, so that it deletes them.
+- ``secrets``: the secrets sealed to the device, assigned deployments first, and none of
+  deleted deployments.
+- Only documents missing from the device's last report are sent. If the device has a
+  newer version, or other content under the same number, `hub.store.recovery` reports
+  it.
+- A message stays below the bundle size limit; the rest follows the next report.
+- A revoked device gets nothing, and all its topics are cleared.
 """
 
 from collections.abc import Iterable, Iterator, Mapping
@@ -29,56 +30,62 @@ from hub.fleet.retained import Wanted
 from hub.rollouts.health_reports import Brought
 
 TRUST_KEPT = 8
-"""Trust documents on the broker; a device that missed more asks over HTTPS."""
+"""A device that missed more trust documents than this fetches them over HTTPS."""
 FIRST, SECOND, SECRETS, PLAN, DESIRED, LATER, LAST = range(7)
 ENDED_FOR = 3600.0
-"""Seconds that the broker keeps an alert that ended, for whoever connects late."""
+"""Seconds for which a resolved alert stays retained, for clients that connect late."""
 DEPLOYMENT = "deployment/"
 NOTHING = Brought()
 
 
-def for_fleet(fleet: FleetName, shelf: Shelf, schema: int) -> tuple[Wanted, ...]:
-    """Return what everyone reads: how to report, trust, revocation, beacon.
+def for_fleet(fleet: FleetName, cache: Shelf, schema: int) -> tuple[Wanted, ...]:
+    """Return the fleet-wide messages: report schema, trust, revocation and beacon.
 
-    ``schema`` is the number that the hub and all devices read.
+    ``schema`` is the highest schema number that the hub and all devices support.
     """
     return (
         Wanted(topic=topics.reads(fleet), text=schemas.notice(schema), rank=FIRST),
         Wanted(
             topic=topics.trust(fleet),
-            documents=shelf.newest_trust(TRUST_KEPT),
+            documents=cache.newest_trust(TRUST_KEPT),
             rank=FIRST,
         ),
         Wanted(
             topic=topics.revocation(fleet),
-            documents=_present(shelf, ["revocation"]),
+            documents=_cached_documents(cache, ["revocation"]),
             rank=SECOND,
         ),
         Wanted(
             topic=topics.beacon(fleet),
-            documents=_present(shelf, ["beacon"]),
+            documents=_cached_documents(cache, ["beacon"]),
             rank=LAST,
         ),
     )
 
 
 def for_latecomer(
-    fleet: FleetName, node: NodeName, shelf: Shelf, schema: int
+    fleet: FleetName, node: NodeName, cache: Shelf, schema: int
 ) -> Iterator[tuple[str, bytes]]:
-    """Yield topic and message: what everyone reads, for one device alone.
+    """Yield the fleet-wide messages as (topic, payload), addressed to one device.
 
-    At the fleet's topics, all devices would pay for each one that connects. The beacon
-    is left out: the next one comes by itself, to those who want it.
+    On the fleet's topics, every device would receive them for each one that connects.
+    The beacon is omitted: the next one is published anyway.
     """
-    for kept in (shelf.newest_trust(TRUST_KEPT), _present(shelf, ["revocation"])):
-        if kept:
-            yield topics.desired(fleet, node), envelope.bundle(e.envelope for e in kept)
+    for documents in (
+        cache.newest_trust(TRUST_KEPT),
+        _cached_documents(cache, ["revocation"]),
+    ):
+        if documents:
+            yield (
+                topics.desired(fleet, node),
+                envelope.bundle(e.envelope for e in documents),
+            )
     notice = Question(streams=(), schema=schema, hub=schemas.newest())
     yield topics.wanted(fleet, node), msgspec.json.encode(notice)
 
 
 def for_dashboards(fleet: FleetName, alerts: Alerts, now: float) -> tuple[Wanted, ...]:
-    """Return what is wrong, as plain JSON; an hour after its end nothing is left."""
+    """Return the alerts as plain JSON; a resolved alert is cleared after an hour."""
     return tuple(
         Wanted(
             topic=topics.alert(fleet, each.id),
@@ -92,58 +99,58 @@ def for_dashboards(fleet: FleetName, alerts: Alerts, now: float) -> tuple[Wanted
 
 def for_node(
     fleet: FleetName,
-    shelf: Shelf,
-    standing: Standing,
+    cache: Shelf,
+    status: Standing,
     assignment: Assignment | None,
-    brought: Brought = NOTHING,
+    evidence: Brought = NOTHING,
 ) -> tuple[Wanted, ...]:
-    """Return what one device should find under its name."""
-    if standing.is_revoked:
-        return _nothing(fleet, standing.name)
-    report = standing.heard.report if standing.heard else None
+    """Return the retained messages for one device's topics."""
+    if status.is_revoked:
+        return _cleared_topics(fleet, status.name)
+    report = status.heard.report if status.heard else None
     held = held_by(report)
     assigned = {place.deployment for place in assignment.replicas} if assignment else ()
-    streams = _streams(standing.device, sorted(assigned), report)
-    ended = (owner for owner in _owners(held) if _has_ended(shelf, owner))
+    streams = _needed_streams(status.device, sorted(assigned), report)
+    ended = (owner for owner in _owners(held) if _is_deleted(cache, owner))
     streams = dict.fromkeys((*streams, *ended))
-    found = with_ways_back(shelf, _present(shelf, streams))
+    documents = with_ways_back(cache, _cached_documents(cache, streams))
     return (
-        _secrets(fleet, shelf, standing, set(assigned), held),
+        _secrets(fleet, cache, status, set(assigned), held),
         _desired(
-            topics.desired(fleet, standing.name),
-            [*standing.readable(found), *brought.documents],
-            shelf.get(f"assignment/{standing.device}"),
-            (held, brought.spare),
+            topics.desired(fleet, status.name),
+            [*status.readable(documents), *evidence.documents],
+            cache.get(f"assignment/{status.device}"),
+            (held, evidence.spare),
         ),
     )
 
 
 def held_by(report: Report | None) -> dict[str, Held]:
-    """Return what a report says is held, by stream."""
+    """Return the documents that a report lists, by stream."""
     return {each.stream: each for each in report.held} if report else {}
 
 
 def lacking(documents: Iterable[Kept], held: Mapping[str, Held]) -> Iterator[Kept]:
-    """Yield what a report does not list, or lists an older one of."""
-    for kept in documents:
-        holds = held.get(kept.stream)
-        if holds is None or holds.version < kept.counter[0]:
-            yield kept
+    """Yield the documents that ``held`` lacks or has in an older version."""
+    for document in documents:
+        listed = held.get(document.stream)
+        if listed is None or listed.version < document.counter[0]:
+            yield document
 
 
-def with_ways_back(shelf: Shelf, found: Iterable[Kept]) -> Iterator[Kept]:
-    """Yield documents, before each deployment the version that it goes back to.
+def with_ways_back(cache: Shelf, documents: Iterable[Kept]) -> Iterator[Kept]:
+    """Yield the documents, with each deployment preceded by its rollback revision.
 
-    A device that has the newer one takes the older one no more.
+    The order matters: a device that has the newer revision rejects the older one.
     """
-    for kept in found:
-        before = shelf.way_back(kept)
-        yield from (before, kept) if before else (kept,)
+    for document in documents:
+        fallback = cache.way_back(document)
+        yield from (fallback, document) if fallback else (document,)
 
 
 def kept_for(fleet: FleetName, name: NodeName) -> tuple[str, ...]:
-    """Return the topics at which the broker keeps something of a device."""
-    places = (
+    """Return the topics on which the broker retains messages for or from a device."""
+    builders = (
         topics.secrets,
         topics.plan,
         topics.wanted,
@@ -151,24 +158,26 @@ def kept_for(fleet: FleetName, name: NodeName) -> tuple[str, ...]:
         topics.report,
         topics.status,
     )
-    return tuple(place(fleet, name) for place in places)
+    return tuple(build(fleet, name) for build in builders)
 
 
-def _nothing(fleet: FleetName, name: NodeName) -> tuple[Wanted, ...]:
+def _cleared_topics(fleet: FleetName, name: NodeName) -> tuple[Wanted, ...]:
     return tuple(Wanted(topic=topic, rank=FIRST) for topic in kept_for(fleet, name))
 
 
-def _streams(device: str, assigned: list[str], report: Report | None) -> Iterable[str]:
-    """Return the streams a device may need, most needed first, each once."""
+def _needed_streams(
+    device: str, assigned: list[str], report: Report | None
+) -> Iterable[str]:
+    """Return the streams a device may need, most important first, without repeats."""
     held = [each.stream for each in report.held] if report else []
-    runs = [each.deployment for each in report.replicas] if report else []
-    wanted = [
+    running = [each.deployment for each in report.replicas] if report else []
+    streams = [
         f"node/{device}",
         *(f"{DEPLOYMENT}{name}" for name in assigned),
-        *sorted({f"{DEPLOYMENT}{name}" for name in runs}),
+        *sorted({f"{DEPLOYMENT}{name}" for name in running}),
         *sorted(stream for stream in held if stream.startswith(DEPLOYMENT)),
     ]
-    return dict.fromkeys(wanted)
+    return dict.fromkeys(streams)
 
 
 def _desired(
@@ -177,38 +186,42 @@ def _desired(
     last: Kept | None,
     has: tuple[Mapping[str, Held], frozenset[str]],
 ) -> Wanted:
-    """Return a message; ``has`` is what is held, and digests of what may be, too."""
-    held, also = has
-    end = (last,) if last else ()
-    reserved = sum(len(each.envelope) + COMMA for each in end)
-    found = fitting(lacking(documents, held), reserved, len(end))
-    spare = also.union(each.digest for each in held.values())
-    return Wanted(topic=topic, documents=(*found, *end), spare=spare, rank=DESIRED)
+    """Build the message; ``has`` is the held documents and possibly held digests."""
+    held, maybe_held = has
+    tail = (last,) if last else ()
+    reserved = sum(len(each.envelope) + COMMA for each in tail)
+    missing = fitting(lacking(documents, held), reserved, len(tail))
+    spare = maybe_held.union(each.digest for each in held.values())
+    return Wanted(topic=topic, documents=(*missing, *tail), spare=spare, rank=DESIRED)
 
 
 def _secrets(
     fleet: FleetName,
-    shelf: Shelf,
-    standing: Standing,
+    cache: Shelf,
+    status: Standing,
     assigned: set[str],
     held: Mapping[str, Held],
 ) -> Wanted:
-    def order(kept: Kept) -> tuple[bool, str]:
-        return kept.stream.split("/")[1] not in assigned, kept.stream
+    def order(document: Kept) -> tuple[bool, str]:
+        return document.stream.split("/")[1] not in assigned, document.stream
 
-    sealed = _present(shelf, shelf.sealed.get(standing.device, ()))
-    alive = [kept for kept in sealed if not _has_ended(shelf, _owner(kept.stream))]
+    sealed = _cached_documents(cache, cache.sealed.get(status.device, ()))
+    current = [
+        document
+        for document in sealed
+        if not _is_deleted(cache, _owner(document.stream))
+    ]
     return Wanted(
-        topic=topics.secrets(fleet, standing.name),
-        documents=fitting(lacking(sorted(alive, key=order), held)),
-        # What has ended must not come again with the next connection.
-        spare=frozenset(held[e.stream].digest for e in alive if e.stream in held),
+        topic=topics.secrets(fleet, status.name),
+        documents=fitting(lacking(sorted(current, key=order), held)),
+        # Secrets of deleted deployments must not be delivered again on a reconnect.
+        spare=frozenset(held[e.stream].digest for e in current if e.stream in held),
         rank=SECRETS,
     )
 
 
 def _owners(held: Iterable[str]) -> tuple[str, ...]:
-    """Return the streams of the deployments whose secrets are among these streams."""
+    """Return the deployment streams that own the secrets among these streams."""
     return tuple(_owner(each) for each in sorted(held) if each.startswith("secret/"))
 
 
@@ -216,12 +229,12 @@ def _owner(secret: str) -> str:
     return f"{DEPLOYMENT}{secret.split('/')[1]}"
 
 
-def _has_ended(shelf: Shelf, stream: str) -> bool:
-    """Return whether a deployment is over; before it begins its secrets are sent."""
-    deployment = shelf.get(stream)
+def _is_deleted(cache: Shelf, stream: str) -> bool:
+    """Return whether a deployment was deleted; an unknown one still gets secrets."""
+    deployment = cache.get(stream)
     return deployment is not None and deployment.is_end
 
 
-def _present(shelf: Shelf, streams: Iterable[str]) -> tuple[Kept, ...]:
-    found = (shelf.get(stream) for stream in streams)
-    return tuple(kept for kept in found if kept)
+def _cached_documents(cache: Shelf, streams: Iterable[str]) -> tuple[Kept, ...]:
+    documents = (cache.get(stream) for stream in streams)
+    return tuple(document for document in documents if document)

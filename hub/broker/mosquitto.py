@@ -1,19 +1,16 @@
-"""The hub's own broker: a Mosquitto that lives and dies with the hub.
+"""Supervises the built-in Mosquitto broker, which starts and stops with the hub.
 
-Rules:
+- It never outlives the hub: the kernel kills it with its parent. If one was left behind
+  anyway, the next hub stops it first, identified by PID and start time.
+- It is restarted with exponential back-off. A database that prevents it from starting
+  is moved aside; hub and devices republish everything in it.
+- Its output cannot fill a disk: the last lines are kept in memory, and each line is
+  passed to ``log``.
+- This module writes every file it reads. When started by root it runs as its own
+  account if possible, which can read those files and write only its database.
 
-- It does not outlive the hub: the kernel ends it with its parent, and a hub that was
-  killed in a way that left one behind ends that one first, by number and start time.
-- It is started again when it ends, soon at first, then less often. A database that
-  keeps it from starting is moved aside: it holds nothing that hub and devices do not
-  publish again.
-- Nothing it prints can fill a disk: the last lines stay in memory, and ``log`` gets
-  each of them.
-- Every file it reads is written here. Started by root it becomes an account of its
-  own where it can, which may read those files and write nothing but its database.
-
-To cut off a revoked client: `Mosquitto.reload` with the new revocation list, and then
-`evict`, which has the broker close the old connection; its return is refused.
+To cut off a revoked client, call `Mosquitto.reload` with the new revocation list and
+then `evict`, which closes the open connection. A reconnect is then refused.
 """
 
 import asyncio
@@ -47,38 +44,40 @@ from hub.broker.mosquitto_config import (
 )
 from hub.broker.mosquitto_config import BrokerSettings as Config
 
-PROGRAM, ACCOUNT = "mosquitto", "mosquitto"  # as Debian's package has them
+PROGRAM, ACCOUNT = "mosquitto", "mosquitto"  # as in Debian's package
 RECORD = "pid"
 READY = "running"  # the last word of "mosquitto version 2.0.11 running"
 RELOADED = "Reloading config."
 DATABASE_TROUBLE = "open database"  # "Error: Couldn't open database."
-# Signals that somebody sends; any other end by a signal is a crash of its own.
+# Signals sent from outside; an exit by any other signal is a crash.
 SENT = {signal.SIGTERM, signal.SIGINT, signal.SIGHUP, signal.SIGKILL, signal.SIGUSR1}
 LINES_KEPT, LINE_MAX = 50, 512
 ASIDE = f"{DATABASE}.corrupt-"
 ASIDE_KEPT = 3
 RESTART_FIRST, RESTART_LAST = 0.1, 10.0
-LONG_LIFE = 30.0  # seconds after which an end is a new trouble, not the old one
+LONG_LIFE = 30.0  # seconds of uptime that reset the restart delay
 RELOAD_WITHIN = 2.0
-EVICT_WITHIN = 2.0  # seconds for each step; revoking may take five in all
-DESCRIPTORS_SPARE = 200  # files beside the connections
+EVICT_WITHIN = 2.0  # seconds per step; a revocation may take five in total
+DESCRIPTORS_SPARE = 200  # open files in addition to the connections
 FILE_MAX = 16 * 1024 * 1024  # a revocation list of 400,000 certificates
 OWNER_READS, GROUP_READS = 0o600, 0o640
 GROUP_ENTERS, OWNER_ONLY = 0o750, 0o700
 
 
 class Supervision(Struct, frozen=True, kw_only=True):
-    """How the broker is run; `mosquitto_config.Settings` is what it is told."""
+    """How to run the built-in broker: its configuration, fleet and command."""
 
     config: Config
     fleet: FleetName
     command: tuple[str, ...] = ("mosquitto",)
-    """The program and what stands before its own arguments. It must end up as the
-    same process (``exec``), or nobody ends it."""
+    """The program and any leading arguments.
+
+    A wrapper must ``exec`` the broker, or the broker is never stopped.
+    """
 
 
 class Material(Struct, frozen=True, kw_only=True):
-    """What changes while the broker runs, PEM but for the dashboards' names."""
+    """Reloadable broker data: PEM certificates, key and CRL, and dashboard names."""
 
     ca: bytes
     certificate: bytes
@@ -88,16 +87,16 @@ class Material(Struct, frozen=True, kw_only=True):
 
 
 class Mosquitto:
-    """A supervised broker: give `run` to a TaskGroup, wait for `ready`.
+    """A supervised Mosquitto process: start `run` as a task, then wait for `ready`.
 
-    ``lines`` are the last it printed, ``starts`` how often it was started, ``aside``
-    how many databases were moved out of its way.
+    ``lines`` is its latest output, ``starts`` counts its starts, and ``corrupt_count``
+    counts the databases that were moved aside.
     """
 
     def __init__(
         self,
         settings: Supervision,
-        material: Material,
+        credentials: Material,
         *,
         log: Callable[[str], None] = lambda _: None,
     ) -> None:
@@ -106,7 +105,7 @@ class Mosquitto:
         self.starts = 0
         self.aside = 0
         self._settings = settings
-        self._material = material
+        self._credentials = credentials
         self._log = log
         self._folder = Path(settings.config.folder)
         self._account = ""
@@ -117,43 +116,43 @@ class Mosquitto:
 
     @property
     def pid(self) -> int | None:
-        """The broker's process, None while there is none."""
+        """The broker's PID, or None while it is not running."""
         if self._process is None or self._process.returncode is not None:
             return None
         return self._process.pid
 
     async def run(self) -> None:
-        """Keep the broker running until cancelled; then end it.
+        """Keep the broker running until cancelled, then stop it.
 
-        Belongs on the main thread: the kernel ends the broker with the thread that
-        started it. Raises `ConfigError` when the program is missing, `StoreError` when
-        its folder cannot be written at the first start.
+        Call this on the main thread: the kernel kills the broker when the thread that
+        started it exits. Raises `ConfigError` if the program is missing, and
+        `StoreError` if its folder cannot be written at the first start.
         """
         loop = asyncio.get_running_loop()
-        pause = RESTART_FIRST
+        delay = RESTART_FIRST
         await child.end_orphan(self._folder / RECORD)
-        self._install()
+        self._write_files()
         try:
             while True:
-                began = loop.time()
-                await self._live()
-                pause = RESTART_FIRST if loop.time() - began > LONG_LIFE else pause
-                self._say(f"ended; starting it again in {pause:g} s")
-                await asyncio.sleep(pause)
-                pause = min(pause * 2, RESTART_LAST)
+                started = loop.time()
+                await self._run_once()
+                delay = RESTART_FIRST if loop.time() - started > LONG_LIFE else delay
+                self._log_line(f"exited; restarting in {delay:g} s")
+                await asyncio.sleep(delay)
+                delay = min(delay * 2, RESTART_LAST)
         finally:
             if self._process is not None:
                 await child.end(self._process)
 
-    async def reload(self, material: Material) -> None:
-        """Use new certificates, revocation list and dashboards, without a restart.
+    async def reload(self, credentials: Material) -> None:
+        """Load new certificates, revocation list and dashboards without a restart.
 
-        Connected clients stay (`evict` them); whoever comes from now on is judged by
-        the new ones. Returns when the broker took them, or after 2 s: a broker that
-        is down takes them when it starts.
+        Connected clients stay (`evict` them); new connections are checked against the
+        new files. Returns once the broker has reloaded, or after 2 s: a broker that is
+        down reads them when it starts.
         """
-        self._material = material
-        self._install()
+        self._credentials = credentials
+        self._write_files()
         self._reloaded.clear()
         if self._signal(signal.SIGHUP) and self.ready.is_set():
             with suppress(TimeoutError):
@@ -164,28 +163,28 @@ class Mosquitto:
         """Have the broker write its retained messages to disk soon."""
         self._signal(signal.SIGUSR1)
 
-    async def _live(self) -> None:
-        """Start the broker, follow what it prints, and return when it has ended."""
+    async def _run_once(self) -> None:
+        """Start the broker, read its output, and return when it exits."""
         self._process = process = await self._start()
         self.starts += 1
-        with suppress(StoreError):  # a full disk; the kernel still knows its parent
+        with suppress(StoreError):  # disk full; the kernel still ties it to the hub
             child.remember(self._folder / RECORD, process.pid)
         try:
             if process.stderr is not None:
-                await self._follow(process.stderr)
+                await self._read_output(process.stderr)
         finally:
             was_ready = self.ready.is_set()
             self.ready.clear()
         code = await process.wait()
-        if not was_ready and self._blames_database(code):
+        if not was_ready and self._is_database_failure(code):
             try:
                 self._move_database()
             except (OSError, StoreError) as error:
-                self._say(f"cannot move its database aside: {error}")
+                self._log_line(f"cannot move its database aside: {error}")
 
     async def _start(self) -> asyncio.subprocess.Process:
-        program, *words = self._settings.command
-        argv = (child.find(program), *words, "-c", str(self._folder / CONFIG))
+        program, *arguments = self._settings.command
+        argv = (child.find(program), *arguments, "-c", str(self._folder / CONFIG))
         try:
             process = await asyncio.create_subprocess_exec(
                 *child.tied(argv, self._account),
@@ -199,25 +198,25 @@ class Mosquitto:
         child.raise_descriptors(process.pid, connections + DESCRIPTORS_SPARE)
         return process
 
-    async def _follow(self, printed: asyncio.StreamReader) -> None:
+    async def _read_output(self, output: asyncio.StreamReader) -> None:
         self.lines.clear()
         while True:
             try:
-                line = await printed.readline()
+                line = await output.readline()
             except ValueError:  # longer than asyncio's buffer: not worth keeping
                 continue
             if not line:
                 return
-            self._hear(line.decode("utf-8", "replace").rstrip())
+            self._handle_line(line.decode("utf-8", "replace").rstrip())
 
-    def _hear(self, line: str) -> None:
+    def _handle_line(self, line: str) -> None:
         if line.endswith(READY):
             self.ready.set()
         if line == RELOADED:
             self._reloaded.set()
-        self._say(line)
+        self._log_line(line)
 
-    def _say(self, line: str) -> None:
+    def _log_line(self, line: str) -> None:
         clean = legible.plain(line[:LINE_MAX])
         self.lines.append(clean)
         self._log(clean)
@@ -228,21 +227,21 @@ class Mosquitto:
         self._process.send_signal(number)
         return True
 
-    def _install(self) -> None:
-        """Write what the broker reads, where it changed, for its account to read."""
-        material, config = self._material, self._settings.config
+    def _write_files(self) -> None:
+        """Write the broker's changed files, and make them readable by its account."""
+        credentials, config = self._credentials, self._settings.config
         keeps_root = os.geteuid() == 0 and not self._account
-        told = mosquitto_config.config(replace(config, keeps_root=keeps_root))
-        rules = mosquitto_config.acl(self._settings.fleet, material.viewers)
+        config_text = mosquitto_config.config(replace(config, keeps_root=keeps_root))
+        rules = mosquitto_config.acl(self._settings.fleet, credentials.viewers)
         try:
             self._make_folders()
             for name, content in (
-                (CA, material.ca),
-                (CERTIFICATE, material.certificate),
-                (KEY, material.key),
-                (CRL, material.crl),
+                (CA, credentials.ca),
+                (CERTIFICATE, credentials.certificate),
+                (KEY, credentials.key),
+                (CRL, credentials.crl),
                 (ACL, rules.encode()),
-                (CONFIG, told.encode()),
+                (CONFIG, config_text.encode()),
             ):
                 self._write(self._folder / name, content)
         except OSError as error:
@@ -266,13 +265,13 @@ class Mosquitto:
             )
         child.give(path, self._account, whole=False)
 
-    def _blames_database(self, code: int) -> bool:
-        """Whether it ended, before it was ready, over what it had stored."""
+    def _is_database_failure(self, code: int) -> bool:
+        """Return whether an exit during start-up was likely caused by its database."""
         crashed = code < 0 and -code not in SENT
         return crashed or any(DATABASE_TROUBLE in line for line in self.lines)
 
     def _move_database(self) -> None:
-        """Keep what did not load for whoever wants to know why, the newest few."""
+        """Move the unloadable database aside, keeping the newest few for diagnosis."""
         database = self._folder / STATE / DATABASE
         if not database.exists():
             return
@@ -286,7 +285,7 @@ class Mosquitto:
         for old in older[: -ASIDE_KEPT + 1]:
             files.remove(database.with_name(f"{ASIDE}{old}"))
         self.aside += 1
-        self._say(f"cannot load its database: moved aside as {ASIDE}{number}")
+        self._log_line(f"cannot load its database: moved aside as {ASIDE}{number}")
 
 
 async def evict(
@@ -297,23 +296,23 @@ async def evict(
     tls: ssl.SSLContext,
     judge: Judge | None = None,
 ) -> None:
-    """Have any broker close the connection of ``name``, and forget its session.
+    """Make any broker close the connection of ``name`` and drop its session.
 
-    ``tls`` identifies as ``name`` with a certificate of
-    `hub.keys.authority.issue_eviction`; the revocation list must be in force already,
-    or the client comes back. Raises `Unreachable` or `TrustError`.
+    ``tls`` authenticates as ``name`` with a certificate from
+    `hub.keys.authority.issue_eviction`. The revocation list must already be in force,
+    or the client reconnects. Raises `Unreachable` or `TrustError`.
     """
-    opened = await dial.open_socket(
+    stream = await dial.open_socket(
         host, Way(host, port), tls=tls, judge=judge, within=EVICT_WITHIN
     )
     settings = connection.Settings(
         host=host, port=port, client_id=name, answer_within=EVICT_WITHIN
     )
-    evicting = Connection(settings, opened, lambda _, __: True)
+    client = Connection(settings, stream, lambda _, __: True)
     try:
-        if await evicting.greet() is None:
-            reason = evicting.ended.result().reason
+        if await client.greet() is None:
+            reason = client.ended.result().reason
             raise Unreachable(f"cannot close the connection of {name}: {reason}")
-        await evicting.leave(with_will=False)
+        await client.leave(with_will=False)
     finally:
-        evicting.end("cannot stay connected: we left")
+        client.end("cannot stay connected: closed by the hub")

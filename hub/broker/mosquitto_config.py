@@ -1,21 +1,18 @@
-"""What Mosquitto is told: its configuration and who may read and write what.
+"""Renders Mosquitto's configuration file and access control list (ACL).
 
-Rules:
+- Only TLS 1.3 with a client certificate from the fleet's CA is accepted. The CN is both
+  user name and client id, so no client can take over another's session.
+- The ACL uses patterns instead of listing devices. It changes only when a dashboard
+  does, so enrolling 10,000 devices needs no reload.
+- Every resource that one client could exhaust has a limit. A device may retain one
+  message per topic, so its topics are listed individually. Mesh and workload metric
+  topics need wildcards, and Mosquitto cannot forbid retained messages there:
+  ``memory_limit`` is the only bound.
+- A value that does not fit on one line of the file is rejected.
 
-- Only TLS 1.3 with a client certificate of the fleet's CA. The CN is the user name
-  and the client id, so nobody takes over another's session.
-- The access list names patterns, not devices: it changes only with a dashboard, and
-  enrolling 10,000 devices needs no reload.
-- Every resource one client could exhaust has a limit. What a device publishes may be
-  retained, one message for each topic: so the topics under its name are listed one by
-  one. Whom it leaves mesh datagrams for is its own choice, as is of which workloads it
-  tells figures, and there Mosquitto cannot forbid to retain: ``memory_limit`` is the
-  only bound.
-- Whatever cannot stand on one line of the file is refused.
-
-A dashboard (``view.<name>``) has a certificate of its own and reads telemetry and
-status. One certificate for all of them would not do: two connections of one name
-close each other.
+Each dashboard (``view.<name>``) has its own certificate and reads telemetry and status.
+A shared certificate would not work, because two connections with the same name close
+each other.
 """
 
 from collections.abc import Iterable
@@ -72,7 +69,7 @@ use_identity_as_username true
 use_username_as_clientid true
 """
 
-# Under ``edge/v1/<fleet>/``; %u is the CN of whoever asks.
+# Relative to ``edge/v1/<fleet>/``; %u is the CN of the client's certificate.
 DEVICE_READS = (
     "fleet/#",
     "nodes/%u/desired",
@@ -102,43 +99,49 @@ VIEWER_READS = (
 
 
 class Limits(Struct, frozen=True, kw_only=True):
-    """What one broker may use; the defaults hold 10,000 devices in half a gigabyte."""
+    """A broker's resource limits; the defaults fit 10,000 devices in 512 MiB."""
 
     connections_max: int = 12_000
     packet_max: int = 2 * MIB
     """Twice the largest bundle a hub publishes (`edge.envelope.BUNDLE_MAX`)."""
     keepalive_max: int = 3600
-    """Seconds: the longest silence of a connection before the broker closes it."""
+    """Seconds that a connection may be idle before the broker closes it."""
     queued_max: int = 72_000
-    """Messages waiting for one client: six of every device. After a restart the hub
-    is sent a kept report and status of each, its last will, and what it says anew."""
+    """Messages queued per client: six per device.
+
+    After a restart the hub receives each device's retained report and status, its last
+    will, and its new messages.
+    """
     queued_bytes_max: int = 128 * MIB
     memory_max: int = 512 * MIB
-    """Bytes of messages in all; beyond, whoever sends is disconnected."""
+    """Total bytes of messages; above this, a client that publishes is disconnected."""
     save_every: int = 300
-    """Seconds between copies of the retained messages on disk. A copy is a
-    convenience: the hub and the devices publish again what a killed broker lost."""
+    """Seconds between saves of the retained messages.
+
+    Saving is only a convenience: hub and devices republish whatever a killed broker
+    lost.
+    """
 
 
 class BrokerSettings(Struct, frozen=True, kw_only=True):
-    """Where the broker listens, and the folder that holds all it reads and writes."""
+    """The broker's listen address and the folder with all its files."""
 
     folder: str
-    """Absolute; for the broker alone."""
+    """An absolute path, used only by the broker."""
     port: int = 8883
     address: str = ""
     """One address to listen on; all of them when empty."""
     keeps_root: bool = False
-    """Started as root, stay root: the folder is where no other account can go."""
+    """Keep running as root, because no other account can access the folder."""
     limits: Limits = Limits()
 
 
 def config(settings: BrokerSettings) -> str:
-    """Return ``mosquitto.conf``; raise `ConfigError` for what it cannot hold."""
+    """Render ``mosquitto.conf``; raise `ConfigError` for an unrepresentable value."""
     limits = settings.limits
     return TEMPLATE.format(
         account="user root\n" if settings.keeps_root else "",
-        folder=_line(settings.folder, "folder"),
+        folder=_check_single_line(settings.folder, "folder"),
         acl=ACL,
         packet_max=limits.packet_max,
         keepalive_max=limits.keepalive_max,
@@ -149,7 +152,9 @@ def config(settings: BrokerSettings) -> str:
         state=STATE,
         database=DATABASE,
         port=settings.port,
-        address=f" {_line(settings.address, 'address')}" if settings.address else "",
+        address=f" {_check_single_line(settings.address, 'address')}"
+        if settings.address
+        else "",
         connections_max=limits.connections_max,
         ca=CA,
         certificate=CERTIFICATE,
@@ -159,31 +164,31 @@ def config(settings: BrokerSettings) -> str:
 
 
 def acl(fleet: FleetName, viewers: Iterable[str] = ()) -> str:
-    """Return the access list of a fleet and its dashboards (names without ``view.``).
+    """Render the ACL for a fleet and its dashboards (names without ``view.``).
 
-    Patterns hold for every user. To the hub and to dashboards they grant topics under
-    names that no device can have, and that nobody reads.
+    Patterns apply to every user. For the hub and dashboards they only grant topics
+    under names that no device can have, which no client reads.
     """
-    root = f"{topics.root(_name(fleet, 'fleet'))}/"
-    found = f"{topics.HOME_ASSISTANT}/#"
+    root = f"{topics.root(_check_name(fleet, 'fleet'))}/"
+    discovery = f"{topics.HOME_ASSISTANT}/#"
     lines = [f"user {names.HUB_IDENTITY}", f"topic readwrite {root}#"]
-    lines += [f"topic write {found}"]
+    lines += [f"topic write {discovery}"]
     for viewer in sorted(set(viewers)):
-        lines += ["", f"user {VIEWER_PREFIX}{_name(viewer, 'dashboard')}"]
+        lines += ["", f"user {VIEWER_PREFIX}{_check_name(viewer, 'dashboard')}"]
         lines += [f"topic read {root}{topic}" for topic in VIEWER_READS]
-        lines += [f"topic read {found}"]
+        lines += [f"topic read {discovery}"]
     lines += ["", *(f"pattern read {root}{topic}" for topic in DEVICE_READS)]
     lines += [f"pattern write {root}{topic}" for topic in DEVICE_WRITES]
     return "\n".join(lines) + "\n"
 
 
-def _name(name: str, kind: str) -> FleetName:
+def _check_name(name: str, kind: str) -> FleetName:
     if not names.is_name(name):
         raise ConfigError(f"cannot write rules for {kind} {name!r}: {names.NAME_RULE}")
     return FleetName(name)
 
 
-def _line(value: str, kind: str) -> str:
+def _check_single_line(value: str, kind: str) -> str:
     if not value.isprintable() or value != value.strip():
         problem = f"cannot give the broker {kind} {value!r}"
         raise ConfigError(f"{problem}: use printable characters and no outer spaces")

@@ -1,12 +1,12 @@
-"""What a device is given with its site's plan: everything the plan rests on.
+"""Builds a device's site plan message: the plan and the documents it depends on.
 
-- In the order of judging: vouchers, members, node documents, voters, deployments; the
-  plan comes last.
-- A report lists no neighbours' documents (`node.desired.inventory`). It lists a plan
-  only while all that it rests on is on the disk: so whoever lists a plan that this hub
-  signed holds the ``basis`` of that plan, and lacks what the newest one adds.
-- The broker keeps the plan for each device, with what the device lacks. On a large site
-  that is sent ahead, once, and kept nowhere: 250 devices would need 100 MB.
+- Documents are in verification order: vouchers, members, node documents, voters,
+  deployments, and the plan last.
+- A report does not list neighbours' documents (`node.desired.inventory`), and lists a
+  plan only while all its dependencies are on disk. So a device that lists a plan from
+  this hub has that plan's dependencies, and lacks only what the newest plan adds.
+- The broker retains the plan for each device, together with the missing documents. On a
+  large site those are sent once and not retained: 250 devices would need 100 MB.
 """
 
 import math
@@ -24,16 +24,18 @@ from hub.fleet.envelopes import COMMA, Kept, Shelf, fitting, told_of
 from hub.fleet.retained import Wanted
 
 LARGE = 60
-"""Devices of a site, beyond which the broker keeps the plan alone."""
+"""Site size, in devices, above which the broker retains only the plan itself."""
 SPARE_MAX = 10
-"""Documents that stay beside a plan although the device holds them. Each is a kilobyte
-of the broker's memory, and of every new connection."""
+"""Documents that may stay retained with a plan although the device has them.
+
+Each costs a kilobyte of broker memory, and of traffic on every new connection.
+"""
 Bases = Mapping[str, frozenset[str]]
-"""Digest of a plan → digests of what it rests on."""
+"""Digest of a plan → digests of the documents it depends on."""
 
 
 class Library(Struct, frozen=True, kw_only=True):
-    """Where documents are, and what earlier plans rested on."""
+    """The documents to build plan messages from, and earlier plans' dependencies."""
 
     fleet: FleetName
     ledger: Ledger
@@ -41,67 +43,76 @@ class Library(Struct, frozen=True, kw_only=True):
     bases: Bases
 
 
-def wanted(library: Library, standing: Standing, plan: Plan | None) -> Wanted:
-    """Return what a device should find at its topic; nothing if no plan names it."""
-    topic = topics.plan(library.fleet, standing.name)
-    kept = library.shelf.get(f"plan/{standing.site}")
-    is_named = plan and any(each.device == standing.device for each in plan.members)
-    if plan is None or kept is None or not is_named:
+def wanted(source: Library, status: Standing, plan: Plan | None) -> Wanted:
+    """Return a device's retained plan message; empty if no plan lists the device."""
+    topic = topics.plan(source.fleet, status.name)
+    signed_plan = source.shelf.get(f"plan/{status.site}")
+    is_named = plan and any(each.device == status.device for each in plan.members)
+    if plan is None or signed_plan is None or not is_named:
         return Wanted(topic=topic, rank=messages.PLAN)
-    held = messages.held_by(standing.heard.report if standing.heard else None)
+    held = messages.held_by(status.heard.report if status.heard else None)
     listed = held.get(plan.stream)
-    known = library.bases.get(listed.digest, frozenset()) if listed else frozenset()
-    is_listed = listed is not None and listed.digest == kept.digest
-    about = () if is_listed and known else told_of(library.ledger, plan)
-    lacking = standing.readable(_lacking(library, plan, about, known))
-    found = tuple(messages.lacking(lacking, held))
-    room = fitting(iter(found), len(kept.envelope) + COMMA, 1)
-    is_kept = len(plan.members) <= LARGE and room == found
+    has_digests = (
+        source.bases.get(listed.digest, frozenset()) if listed else frozenset()
+    )
+    is_listed = listed is not None and listed.digest == signed_plan.digest
+    streams = () if is_listed and has_digests else told_of(source.ledger, plan)
+    candidates = status.readable(_possibly_missing(source, plan, streams, has_digests))
+    missing = tuple(messages.lacking(candidates, held))
+    fitted = fitting(iter(missing), len(signed_plan.envelope) + COMMA, 1)
+    is_retained = len(plan.members) <= LARGE and fitted == missing
     return Wanted(
         topic=topic,
-        documents=(*found, kept) if is_kept else (kept,),
-        ahead=() if is_kept else found,
-        spare=frozenset(each.digest for each in held.values()) | known,
-        spare_max=SPARE_MAX if is_kept else math.inf,
-        rank=messages.PLAN if _is_strict(library.ledger, plan) else messages.LATER,
+        documents=(*missing, signed_plan) if is_retained else (signed_plan,),
+        ahead=() if is_retained else missing,
+        spare=frozenset(each.digest for each in held.values()) | has_digests,
+        spare_max=SPARE_MAX if is_retained else math.inf,
+        rank=messages.PLAN if _is_strict(source.ledger, plan) else messages.LATER,
     )
 
 
-def _named(plan: Plan) -> Iterator[str]:
-    """Yield each slot, and each service of other sites."""
+def _slots_and_services(plan: Plan) -> Iterator[str]:
+    """Yield the plan's slots and the services that it calls at other sites."""
     yield from (each.slot for each in plan.slots)
-    for door in plan.doors:
-        yield from door.services
+    for gateway in plan.doors:
+        yield from gateway.services
 
 
 def _is_strict(ledger: Ledger, plan: Plan) -> bool:
-    """Return whether voters must know the plan before anything of it starts.
+    """Return whether the plan has a ``strict`` slot, which voters must learn of first.
 
-    Nothing else waits for it, and the device that judges it does nothing else.
+    Other plans are sent later: nothing waits for them, and verifying one blocks the
+    device.
     """
     names = {deployment_of(each.slot) for each in plan.slots}
-    found = (ledger.deployments.get(name) for name in names)
+    deployments = (ledger.deployments.get(name) for name in names)
     return any(
         workload.failover == "strict"
-        for deployment in found
+        for deployment in deployments
         if deployment is not None
         for workload in deployment.workloads
     )
 
 
-def _lacking(
-    library: Library, plan: Plan, about: Iterable[str], known: frozenset[str]
+def _possibly_missing(
+    source: Library, plan: Plan, member_streams: Iterable[str], known: frozenset[str]
 ) -> Iterator[Kept]:
-    """Yield what a device may lack; of what it lists, the report says more.
+    """Yield the documents a device may lack; the caller filters them by its report.
 
-    ``about`` are the streams that say who is who; what is new there brings a new plan.
+    ``member_streams`` identify the plan's devices; a change there causes a new plan.
     """
     streams = (
-        *about,
+        *member_streams,
         plan.stream.replace("plan/", "voters/", 1),
         plan.stream.replace("plan/", "site/", 1),
-        *dict.fromkeys(f"deployment/{deployment_of(each)}" for each in _named(plan)),
+        *dict.fromkeys(
+            f"deployment/{deployment_of(each)}" for each in _slots_and_services(plan)
+        ),
     )
-    found = (library.shelf.get(stream) for stream in streams)
-    new = (kept for kept in found if kept is not None and kept.digest not in known)
-    return messages.with_ways_back(library.shelf, new)
+    documents = (source.shelf.get(stream) for stream in streams)
+    new = (
+        document
+        for document in documents
+        if document is not None and document.digest not in known
+    )
+    return messages.with_ways_back(source.shelf, new)

@@ -1,1 +1,1 @@
-"""Open this to change what `edgectl doctor --broker` has the hub ask its broker."""
+"""The broker conformance checks behind `edgectl doctor --broker`."""

@@ -1,4 +1,4 @@
-"""Try the broker when an operator asks; one round serves all who wait."""
+"""Runs the broker checks on request; concurrent requests share one run."""
 
 import asyncio
 import socket
@@ -24,74 +24,78 @@ MACHINES_MAX = 8
 
 
 class Examiner(Struct):
-    """Stands beside the hub's connection, which was made with ``settings``."""
+    """Runs the checks next to the hub's own connection, which uses ``settings``."""
 
     desk: Desk
     broker: Broker
     settings: Settings
     heard: Inbox = field(default_factory=Inbox)
     trouble: str = ""
-    """Why the hub was not connected last."""
+    """Why the hub last lost its connection."""
 
     def takes(self, event: Event) -> bool:
-        """Look at what the hub hears; return whether it is a visitor's message."""
+        """Inspect an MQTT event; return whether it was a probe client's message."""
         if isinstance(event, Disconnected):
             self.trouble = event.reason
-        ours = f"{topics.root(self._fleet)}/nodes/{PROBE_PREFIX}"
-        if not isinstance(event, Message) or not event.topic.startswith(ours):
+        prefix = f"{topics.root(self._fleet)}/nodes/{PROBE_PREFIX}"
+        if not isinstance(event, Message) or not event.topic.startswith(prefix):
             return False
         self.heard.put(event.payload)
         return True
 
     async def run(self) -> None:
-        """Serve until cancelled."""
-        agenda = self.desk.agenda
-        agenda.has_examiner = True
+        """Serve check requests until cancelled."""
+        queue = self.desk.agenda
+        queue.has_examiner = True
         try:
             while True:
-                await agenda.to_examine.wait()
-                found = [each async for each in self._round()]
+                await queue.to_examine.wait()
+                results = [each async for each in self._run_checks()]
                 self.heard = Inbox()
-                agenda.examined(BrokerChecks(checks=tuple(found)))
+                queue.examined(BrokerChecks(checks=tuple(results)))
         finally:
-            agenda.has_examiner = False
-            stopped = meanings.unanswered("hub-login", "it is stopping")
-            agenda.examined(BrokerChecks(checks=(stopped,)))
+            queue.has_examiner = False
+            stopped = meanings.unanswered("hub-login", "the hub is stopping")
+            queue.examined(BrokerChecks(checks=(stopped,)))
 
-    async def _round(self) -> AsyncIterator[BrokerCheck]:
-        is_in = self.broker.is_connected
-        yield meanings.answered("hub-login", "" if is_in else self.trouble, is_so=is_in)
-        if not is_in:
+    async def _run_checks(self) -> AsyncIterator[BrokerCheck]:
+        is_connected = self.broker.is_connected
+        yield meanings.answered(
+            "hub-login", "" if is_connected else self.trouble, is_so=is_connected
+        )
+        if not is_connected:
             return
-        ends_at = asyncio.get_running_loop().time() + CHECKED_WITHIN
+        deadline = asyncio.get_running_loop().time() + CHECKED_WITHIN
         ledger = self.desk.state.ledger
         members = (n for n, each in ledger.names.items() if not ledger.is_revoked(each))
-        interview = Interview(
+        suite = Interview(
             fleet=self._fleet,
             devices=frozenset(members),
             hub=self.broker,
             heard=self.heard,
             logins={name: self._login(name) for name in (ONE, OTHER, NOBODY)},
-            machines=await self._machines(),
+            machines=await self._resolve_addresses(),
         )
-        for name, question in interview.questions.items():
+        for name, check in suite.questions.items():
             try:
-                async with asyncio.timeout_at(ends_at):
-                    is_so, detail = await question()
+                async with asyncio.timeout_at(deadline):
+                    passed, detail = await check()
             except (EdgeError, OSError) as error:
-                yield meanings.unanswered(name, str(error) or "the time is up")
+                yield meanings.unanswered(name, str(error) or "timed out")
             else:
-                yield meanings.answered(name, detail, is_so=is_so)
-            if not interview.machines:
+                yield meanings.answered(name, detail, is_so=passed)
+            if not suite.machines:
                 return
 
     def _login(self, name: str) -> Settings:
-        me = self.desk.identity
+        hub_keys = self.desk.identity
         if name == NOBODY:
-            context = tls.client_context(me.ca_pem)
+            context = tls.client_context(hub_keys.ca_pem)
         else:
-            shown = authority.issue_probe(me.ca, name, self.desk.clock())
-            context = tls.identified_context(me.ca_pem, shown.certificate, shown.key)
+            credentials = authority.issue_probe(hub_keys.ca, name, self.desk.clock())
+            context = tls.identified_context(
+                hub_keys.ca_pem, credentials.certificate, credentials.key
+            )
         return Settings(
             host=self.settings.host,
             port=self.settings.port,
@@ -101,16 +105,16 @@ class Examiner(Struct):
             answer_within=PATIENCE,
         )
 
-    async def _machines(self) -> list[str]:
-        """Return the broker's addresses, of the family that the hub reaches it by."""
+    async def _resolve_addresses(self) -> list[str]:
+        """Resolve the broker's addresses, in the address family the hub uses."""
         host, loop = self.settings.host, asyncio.get_running_loop()
         family = socket.AF_INET6 if ":" in self.broker.own_address else socket.AF_INET
         try:
             async with asyncio.timeout(PATIENCE):
-                found = await loop.getaddrinfo(host, None, family=family)
+                records = await loop.getaddrinfo(host, None, family=family)
         except OSError:
-            return [host]  # the first login says what is wrong with it
-        return sorted({str(address[0]) for *_, address in found})[:MACHINES_MAX]
+            return [host]  # the first login will report the error
+        return sorted({str(address[0]) for *_, address in records})[:MACHINES_MAX]
 
     @property
     def _fleet(self) -> FleetName:

@@ -1,4 +1,4 @@
-"""What the answer to each question means, and which setting changes it."""
+"""Result messages of the broker checks, with the setting that fixes each failure."""
 
 from collections.abc import Mapping
 
@@ -6,16 +6,16 @@ from msgspec import Struct
 
 from edge.api.broker import BrokerCheck
 
-RULES = "give it the rules of `edge-hub broker FOLDER --for PRODUCT`"
+RULES = "install the rules from `edge-hub broker FOLDER --for PRODUCT`"
 ONLY_RULES = (
     f"{RULES}, and no others: acl_file (Mosquitto, VerneMQ), no_match = deny (EMQX), "
     "access_subscribe and access_publish (ejabberd)"
 )
 LOGIN = (
-    "it must run, speak MQTT 5 (Mosquitto, ejabberd, EMQX, VerneMQ and HiveMQ do), and "
-    "have the files and settings of `edge-hub broker FOLDER --for PRODUCT`"
+    "the broker must be running, support MQTT 5 (Mosquitto, ejabberd, EMQX, VerneMQ "
+    "and HiveMQ do) and use the files from `edge-hub broker FOLDER --for PRODUCT`"
 )
-CLUSTER = "its machines must be one cluster; a bridge is not enough"
+CLUSTER = "the broker's machines must form one cluster; a bridge is not enough"
 IDS = (
     "use_username_as_clientid true (Mosquitto), peer_cert_as_clientid = cn (EMQX), "
     "tutti.lua (VerneMQ), Tutti.java (HiveMQ)"
@@ -23,7 +23,7 @@ IDS = (
 
 
 class Meaning(Struct, frozen=True):
-    """What to say of a yes and of a no; ``level`` is how bad a no is."""
+    """The texts for a passed and a failed check; ``level`` is a failure's severity."""
 
     yes: str
     no: str
@@ -33,21 +33,21 @@ class Meaning(Struct, frozen=True):
 
 MEANINGS: Mapping[str, Meaning] = {
     "hub-login": Meaning("the hub is logged in", "the hub is not logged in", LOGIN),
-    "device-login": Meaning("a device logs in", "a device cannot log in", LOGIN),
+    "device-login": Meaning("a device can log in", "a device cannot log in", LOGIN),
     "no-certificate": Meaning(
-        "nobody logs in without a certificate",
-        "anybody can log in, without a certificate",
+        "login requires a certificate",
+        "clients can log in without a certificate",
         "require_certificate (Mosquitto, VerneMQ), fail_if_no_peer_cert (EMQX), "
         "tls_verify (ejabberd), client-authentication-mode (HiveMQ)",
     ),
     "own-topics": Meaning(
-        "a device hears the hub",
-        "a device does not hear the hub",
+        "a device receives the hub's messages",
+        "a device does not receive the hub's messages",
         f"{RULES}; {CLUSTER}",
     ),
     "other-topics": Meaning(
-        "a device cannot read another's topics",
-        "a device can read another's topics",
+        "a device cannot read another device's topics",
+        "a device can read another device's topics",
         ONLY_RULES,
     ),
     "report": Meaning(
@@ -56,38 +56,38 @@ MEANINGS: Mapping[str, Meaning] = {
         f"{RULES}; {CLUSTER}",
     ),
     "forged-report": Meaning(
-        "a device cannot write under another's name",
-        "a device can write under another's name",
+        "a device cannot publish as another device",
+        "a device can publish as another device",
         ONLY_RULES,
     ),
     "second-connection": Meaning(
-        "a second connection of a name ends the first",
-        "a name can connect twice, so revoked devices cannot be thrown out",
+        "a second connection of a client closes the first",
+        "a client can connect twice, so revoked devices cannot be disconnected",
         "allow one session for each client id: allow_multiple_sessions = off (VerneMQ)",
     ),
     "second-machine": Meaning(
-        "a name is connected at one machine at a time",
-        "a name can connect at two machines, so revoked devices cannot be thrown out",
+        "a client is connected to one broker machine at a time",
+        "a client can use two machines, so revoked devices cannot be disconnected",
         CLUSTER,
     ),
     "client-id": Meaning(
-        "a device cannot take another's client id",
-        "a device can take another's client id, and so throw out anybody",
+        "a device cannot use another client's id",
+        "a device can use another client's id, and so disconnect any client",
         IDS,
     ),
     "capitals": Meaning(
-        "no device can be taken for the hub",
-        "it ignores capital letters, so the device called hub has the hub's rights",
+        "no device can be mistaken for the hub",
+        "the broker ignores case, so the device named hub has the hub's rights",
         "edgectl node revoke hub, and enrol it under another name",
     ),
     "large-message": Meaning(
         "a message of 1 MiB arrives",
-        "a message of 1 MiB does not arrive, nor will large deployments",
+        "a message of 1 MiB does not arrive, so large deployments will not either",
         "allow 2 MiB: max_packet_size (Mosquitto, EMQX), max_message_size (VerneMQ), "
         "max_payload_size (ejabberd), max-packet-size (HiveMQ)",
     ),
     "last-will": Meaning(
-        "the hub hears when a device's connection breaks",
+        "the hub is notified when a device's connection breaks",
         "no last will arrives, so lost devices count as online",
         f"allow last wills, and {RULES}",
     ),
@@ -99,9 +99,9 @@ MEANINGS: Mapping[str, Meaning] = {
         "warning",
     ),
     "queue": Meaning(
-        "what is said to somebody who is away is kept",
-        "what is said while the hub is away or busy gets lost, events for good",
-        "allow six for each device: max_queued_messages (Mosquitto), "
+        "messages for offline clients are queued",
+        "messages are dropped while the hub is down or busy; events are lost for good",
+        "queue six messages per device: max_queued_messages (Mosquitto), "
         "max_mqueue_len (EMQX), max_offline_messages (VerneMQ), max_queue (ejabberd), "
         "max-queue-size (HiveMQ)",
         "warning",
@@ -110,17 +110,17 @@ MEANINGS: Mapping[str, Meaning] = {
 
 
 def answered(name: str, detail: str, *, is_so: bool) -> BrokerCheck:
-    """Return what an answer means; ``detail`` is what was seen, "" for nothing more."""
-    meaning, more = MEANINGS[name], f": {detail}" if detail else ""
+    """Return the result of a check; ``detail`` is an optional observation."""
+    texts, suffix = MEANINGS[name], f": {detail}" if detail else ""
     if is_so:
-        return BrokerCheck(name=name, level="ok", text=meaning.yes + more)
+        return BrokerCheck(name=name, level="ok", text=texts.yes + suffix)
     return BrokerCheck(
-        name=name, level=meaning.level, text=meaning.no + more, advice=meaning.advice
+        name=name, level=texts.level, text=texts.no + suffix, advice=texts.advice
     )
 
 
 def unanswered(name: str, why: str) -> BrokerCheck:
-    """Return that a question stays open, which is no yes."""
-    text = f"cannot tell whether {MEANINGS[name].yes}: {why}"
-    advice = "mend what else is wrong with the broker, then ask again"
+    """Return a warning for a check that could not be completed."""
+    text = f"cannot check whether {MEANINGS[name].yes}: {why}"
+    advice = "fix the broker's other problems, then run the checks again"
     return BrokerCheck(name=name, level="warning", text=text, advice=advice)

@@ -1,4 +1,4 @@
-"""Clients that visit the broker for one question, under names that no device has."""
+"""Short-lived MQTT clients for the broker checks, with names no device can have."""
 
 import asyncio
 from collections.abc import AsyncIterator
@@ -11,42 +11,42 @@ from edge.mqtt import dial
 from edge.mqtt.connection import Connection, Received, Settings
 from edge.mqtt.dial import Way
 
-PATIENCE = 5.0  # seconds for what should come
+PATIENCE = 5.0  # seconds to wait for an expected message
 GRACE = 0.3
-"""Seconds for what should not come, after something came that was sent behind it."""
+"""Seconds to wait for a message that must not arrive, once a later one has arrived."""
 
 
 class Inbox(Struct):
-    """Which of the expected messages came; nothing else is kept."""
+    """Records which expected payloads arrived, and ignores all others."""
 
     expected: set[bytes] = field(default_factory=set)
     came: set[bytes] = field(default_factory=set)
     news: asyncio.Event = field(default_factory=asyncio.Event)
 
     def put(self, payload: bytes) -> None:
-        """Take in a message."""
+        """Record a received payload."""
         if payload in self.expected and payload not in self.came:
             self.came.add(payload)
             self.news.set()
 
     async def count(self, *payloads: bytes, within: float = PATIENCE) -> int:
-        """Return how many of these came, waiting ``within`` seconds for each."""
+        """Return how many payloads arrived, waiting ``within`` seconds for each."""
         with suppress(TimeoutError):
-            for each in payloads:
-                while each not in self.came:
+            for payload in payloads:
+                while payload not in self.came:
                     self.news.clear()
                     await asyncio.wait_for(self.news.wait(), within)
         return len(self.came.intersection(payloads))
 
 
 class Visitor(Struct, frozen=True):
-    """One connection, which is never made again, and what it brought."""
+    """An MQTT connection that never reconnects, and the messages it received."""
 
     connection: Connection
     inbox: Inbox
 
     async def say(self, topic: str, payload: bytes) -> None:
-        """Publish what is not retained."""
+        """Publish a message without retaining it."""
         await self.connection.publish(topic, payload, 1, retain=False)
 
     async def is_ended(self, within: float = PATIENCE) -> bool:
@@ -59,7 +59,7 @@ class Visitor(Struct, frozen=True):
 async def visit(
     settings: Settings, expected: set[bytes], *topics: str
 ) -> AsyncIterator[Visitor]:
-    """Give a client that asked for ``topics``; raise `Unreachable` or `TrustError`."""
+    """Connect and subscribe to ``topics``; raise `Unreachable` or `TrustError`."""
     inbox, loop = Inbox(expected), asyncio.get_running_loop()
 
     def receive(connection: Connection, received: Received) -> bool:
@@ -67,11 +67,11 @@ async def visit(
         loop.call_soon(connection.acknowledge, received)
         return True
 
-    way = Way(*(settings.through or (settings.host, settings.port)))
-    opened = await dial.open_socket(
-        settings.host, way, tls=settings.tls, judge=settings.judge, within=PATIENCE
+    route = Way(*(settings.through or (settings.host, settings.port)))
+    stream = await dial.open_socket(
+        settings.host, route, tls=settings.tls, judge=settings.judge, within=PATIENCE
     )
-    connection = Connection(settings, opened, receive)
+    connection = Connection(settings, stream, receive)
     try:
         if await connection.greet() is None:
             raise Unreachable(connection.ended.result().reason)
@@ -79,4 +79,4 @@ async def visit(
         yield Visitor(connection, inbox)
         await connection.leave(with_will=False)
     finally:
-        connection.end("cannot stay connected: we left")
+        connection.end("cannot stay connected: closed by the hub")

@@ -1,1 +1,1 @@
-"""Open this to change what brokers of other makers are told: one file each."""
+"""Configuration generators for external MQTT brokers, one module per product."""

@@ -1,4 +1,4 @@
-"""What ejabberd is told. It reads no revocation list, and ignores capital letters."""
+"""Configuration for ejabberd, which has no CRL support and ignores case in names."""
 
 import json
 from collections.abc import Iterable, Mapping
@@ -9,7 +9,7 @@ from hub.broker.products.grants import Installation
 
 CONFIG, RULES = "ejabberd.yml", "tutti-rules.yml"
 SILENT_FOR = 8
-"""Seconds until a machine counts as lost; nobody logs in at the others meanwhile."""
+"""Seconds until a cluster node counts as down; logins on the others block meanwhile."""
 
 SETTINGS = """\
 hosts: [localhost]
@@ -44,19 +44,19 @@ modules:
 """
 
 
-def texts(at: Installation) -> Mapping[str, str]:
-    """Return its files by name."""
-    allowed = grants.of(at)
+def texts(broker: Installation) -> Mapping[str, str]:
+    """Return ejabberd's configuration files by name."""
+    allowed = grants.of(broker)
     rules = MODULE.format(
         limits=Limits(),
         reads=_rules((topic, e.user) for e in allowed for topic in e.reads),
         writes=_rules((topic, e.user) for e in allowed for topic in e.writes),
     )
-    return {CONFIG: config(at.folder, at.port), RULES: rules}
+    return {CONFIG: config(broker.folder, broker.port), RULES: rules}
 
 
 def config(folder: str, port: int, address: str = "::") -> str:
-    """Return the settings of one machine, which finds the rest in ``folder``."""
+    """Render the configuration of one cluster node whose files are in ``folder``."""
     return SETTINGS.format(
         folder=folder,
         ca=CA,
@@ -71,9 +71,11 @@ def config(folder: str, port: int, address: str = "::") -> str:
 
 
 def _rules(pairs: Iterable[tuple[str, str]]) -> str:
-    """Return a line for each topic, with all who may use it."""
+    """Render one line per topic, listing the users allowed to use it."""
     users: dict[str, list[object]] = {}
     for topic, user in pairs:
-        who = {"user": user.lower()} if user else "all"
-        users.setdefault(topic, []).append({"allow": who})
-    return "\n".join(f'      "{t}": {json.dumps(who)}' for t, who in users.items())
+        subject = {"user": user.lower()} if user else "all"
+        users.setdefault(topic, []).append({"allow": subject})
+    return "\n".join(
+        f'      "{t}": {json.dumps(subject)}' for t, subject in users.items()
+    )

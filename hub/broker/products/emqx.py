@@ -1,4 +1,4 @@
-"""What EMQX 5 is told, by its manual. It takes no revocation list from a file."""
+"""Configuration for EMQX 5, written from its manual. It cannot load a CRL file."""
 
 import json
 from collections.abc import Iterator, Mapping
@@ -11,7 +11,7 @@ CONFIG, RULES = "tutti-emqx.conf", "tutti-acl.conf"
 
 SETTINGS = """\
 # Add this to emqx.conf.
-# At a listener that asks for no certificate, anybody could call itself the hub.
+# On a listener without client certificates, any client could claim to be the hub.
 listeners.tcp.default.enable = false
 listeners.ws.default.enable = false
 listeners.wss.default.enable = false
@@ -42,10 +42,10 @@ authorization {{
 """
 
 
-def texts(at: Installation) -> Mapping[str, str]:
-    """Return its files by name."""
-    told = SETTINGS.format(
-        at=at,
+def texts(broker: Installation) -> Mapping[str, str]:
+    """Return EMQX's configuration files by name."""
+    config = SETTINGS.format(
+        at=broker,
         ca=CA,
         certificate=CERTIFICATE,
         key=KEY,
@@ -53,13 +53,13 @@ def texts(at: Installation) -> Mapping[str, str]:
         limits=Limits(),
         megabytes=Limits().packet_max // MIB,
     )
-    return {CONFIG: told, RULES: "".join(_rules(at))}
+    return {CONFIG: config, RULES: "".join(_rules(broker))}
 
 
-def _rules(at: Installation) -> Iterator[str]:
-    for each in grants.of(at, "${username}"):
-        who = f'{{username, "{each.user}"}}' if each.user else "all"
-        for verb, topics in (("subscribe", each.reads), ("publish", each.writes)):
+def _rules(broker: Installation) -> Iterator[str]:
+    for grant in grants.of(broker, "${username}"):
+        subject = f'{{username, "{grant.user}"}}' if grant.user else "all"
+        for verb, topics in (("subscribe", grant.reads), ("publish", grant.writes)):
             for topic in topics:
-                yield f"{{allow, {who}, {verb}, {json.dumps([topic])}}}.\n"
+                yield f"{{allow, {subject}, {verb}, {json.dumps([topic])}}}.\n"
     yield "{deny, all}.\n"

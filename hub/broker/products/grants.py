@@ -1,6 +1,6 @@
-"""Who may read and write what, in no product's words.
+"""Topic permissions for external brokers, independent of any product's format.
 
-The topics are those that the hub's own Mosquitto is told.
+They match the ACL of the built-in Mosquitto.
 """
 
 from msgspec import Struct
@@ -11,38 +11,43 @@ from edge.trust.devices import VIEWER_PREFIX
 from hub.broker.mosquitto_config import DEVICE_READS, DEVICE_WRITES, VIEWER_READS
 
 OWN = "%u"
-"""Stands in a topic for the name of whoever asks."""
+"""Stands for the client's user name in a topic."""
 
 
 class Installation(Struct, frozen=True, kw_only=True):
-    """A broker for a fleet: where it finds its files, and where it listens."""
+    """An external broker: its fleet, the folder with its files, and its port."""
 
     fleet: FleetName
     folder: str
     """Absolute, and without characters that would need quoting."""
     port: int
     viewers: tuple[str, ...] = ()
-    """Dashboards, without ``view.``."""
+    """Dashboard names, without the ``view.`` prefix."""
 
 
 class Grant(Struct, frozen=True, kw_only=True):
-    """What one user may do; everybody, where ``user`` is empty."""
+    """The topics a user may read and write; an empty ``user`` means every user."""
 
     user: str
     reads: tuple[str, ...]
     writes: tuple[str, ...] = ()
 
 
-def of(at: Installation, own: str = OWN) -> tuple[Grant, ...]:
-    """Return all that is allowed; ``own`` is a product's word for who asks."""
+def of(broker: Installation, placeholder: str = OWN) -> tuple[Grant, ...]:
+    """Return all permissions; ``placeholder`` is the product's user name variable."""
 
     def under(*leaves: str) -> tuple[str, ...]:
-        return tuple(f"{topics.root(at.fleet)}/{e.replace(OWN, own)}" for e in leaves)
+        return tuple(
+            f"{topics.root(broker.fleet)}/{e.replace(OWN, placeholder)}" for e in leaves
+        )
 
-    found = f"{topics.HOME_ASSISTANT}/#"
-    shown = (*under(*VIEWER_READS), found)
+    discovery = f"{topics.HOME_ASSISTANT}/#"
+    viewer_topics = (*under(*VIEWER_READS), discovery)
     return (
-        Grant(user=HUB_IDENTITY, reads=under("#"), writes=(*under("#"), found)),
-        *(Grant(user=VIEWER_PREFIX + each, reads=shown) for each in at.viewers),
+        Grant(user=HUB_IDENTITY, reads=under("#"), writes=(*under("#"), discovery)),
+        *(
+            Grant(user=VIEWER_PREFIX + each, reads=viewer_topics)
+            for each in broker.viewers
+        ),
         Grant(user="", reads=under(*DEVICE_READS), writes=under(*DEVICE_WRITES)),
     )

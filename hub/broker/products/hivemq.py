@@ -1,7 +1,8 @@
-"""What HiveMQ is told.
+"""Configuration for HiveMQ.
 
-It leaves all rules to extensions, so ours are the source of a small one, which works in
-every edition. A script compiles it, and puts the keys into the files that Java reads.
+HiveMQ leaves access rules to extensions, so the rules are the source of a small
+extension (``Tutti.java``) that works in every edition. A script compiles it and
+converts the keys into Java key stores.
 """
 
 import shlex
@@ -71,26 +72,26 @@ EXTENSION = Path(__file__).with_name(RULES)
 """Java source of the extension, with the placeholders ``@RULES@`` and ``@CRL@``."""
 
 
-def texts(at: Installation) -> Mapping[str, str]:
-    """Return its files by name."""
-    source = EXTENSION.read_text().replace("@RULES@", "".join(_rules(at)))
+def texts(broker: Installation) -> Mapping[str, str]:
+    """Return HiveMQ's configuration files by name."""
+    source = EXTENSION.read_text().replace("@RULES@", "".join(_rules(broker)))
     script = INSTALL.format(
-        folder=shlex.quote(str(at.folder)),
-        at=at,
+        folder=shlex.quote(str(broker.folder)),
+        at=broker,
         ca=CA,
         certificate=CERTIFICATE,
         key=KEY,
         rules=RULES,
     )
     return {
-        CONFIG: SETTINGS.format(at=at, limits=Limits()),
-        RULES: source.replace("@CRL@", f"{at.folder}/{CRL}"),
+        CONFIG: SETTINGS.format(at=broker, limits=Limits()),
+        RULES: source.replace("@CRL@", f"{broker.folder}/{CRL}"),
         SCRIPT: script,
     }
 
 
-def _rules(at: Installation) -> Iterator[str]:
-    for each in grants.of(at):
-        for verb, topics in (("SUBSCRIBE", each.reads), ("PUBLISH", each.writes)):
+def _rules(broker: Installation) -> Iterator[str]:
+    for grant in grants.of(broker):
+        for verb, topics in (("SUBSCRIBE", grant.reads), ("PUBLISH", grant.writes)):
             for topic in topics:
-                yield f'    {{"{each.user}", "{verb}", "{topic}"}},\n'
+                yield f'    {{"{grant.user}", "{verb}", "{topic}"}},\n'

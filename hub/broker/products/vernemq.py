@@ -1,7 +1,7 @@
-"""What VerneMQ is told, by its manual.
+"""Configuration for VerneMQ, written from its manual.
 
-A certificate alone logs nobody in there, and no setting ties a client id to a name: a
-few lines of Lua do both.
+VerneMQ does not log a client in by certificate alone, and has no setting that ties the
+client id to the user name. A short Lua script does both.
 """
 
 from collections.abc import Iterator, Mapping
@@ -14,7 +14,7 @@ CONFIG, RULES, SCRIPT = "tutti-vernemq.conf", "tutti.acl", "tutti.lua"
 
 SETTINGS = """\
 # Add this to vernemq.conf, and remove every listener.tcp and listener.ws from it:
-# where no certificate is asked for, anybody could call itself the hub.
+# without client certificates, any client could claim to be the hub.
 listener.ssl.tutti = 0.0.0.0:{at.port}
 listener.ssl.tutti.allowed_protocol_versions = 4,5
 listener.ssl.tutti.tls_version = tlsv1.3
@@ -54,10 +54,10 @@ hooks = {auth_on_register = is_itself, auth_on_register_m5 = is_itself}
 """
 
 
-def texts(at: Installation) -> Mapping[str, str]:
-    """Return its files by name."""
-    told = SETTINGS.format(
-        at=at,
+def texts(broker: Installation) -> Mapping[str, str]:
+    """Return VerneMQ's configuration files by name."""
+    config = SETTINGS.format(
+        at=broker,
         ca=CA,
         certificate=CERTIFICATE,
         key=KEY,
@@ -66,13 +66,13 @@ def texts(at: Installation) -> Mapping[str, str]:
         script=SCRIPT,
         limits=Limits(),
     )
-    return {CONFIG: told, RULES: "".join(_rules(at)), SCRIPT: LOGIN}
+    return {CONFIG: config, RULES: "".join(_rules(broker)), SCRIPT: LOGIN}
 
 
-def _rules(at: Installation) -> Iterator[str]:
-    for each in grants.of(at):
-        if each.user:
-            yield f"user {each.user}\n"
-        kind = "topic" if each.user else "pattern"
-        yield from (f"{kind} read {topic}\n" for topic in each.reads)
-        yield from (f"{kind} write {topic}\n" for topic in each.writes)
+def _rules(broker: Installation) -> Iterator[str]:
+    for grant in grants.of(broker):
+        if grant.user:
+            yield f"user {grant.user}\n"
+        kind = "topic" if grant.user else "pattern"
+        yield from (f"{kind} read {topic}\n" for topic in grant.reads)
+        yield from (f"{kind} write {topic}\n" for topic in grant.writes)
