@@ -1,1 +1,1 @@
-"""Open this to change what is known of devices and documents."""
+"""The hub's in-memory view of the fleet: device status and cached documents."""

@@ -1,12 +1,14 @@
-"""What the hub knows of each device, folded from documents, reports and hints.
+"""Derives each device's status from signed documents, reports and broker presence.
 
-- Site and labels are the operator's word: the node document's, before there is one the
-  voucher's. What a device says of itself only ever appears under ``fact.``.
-- The state is the first that applies: revoked, pending (its voucher waits for an
-  operator), offline, drained, cordoned, ready.
-- Offline means: it never reported, its last will says so, it is silent for longer than
-  the slowest uplink profile allows, or it did not return to a restarted broker. The
-  first three words of a broker are hints; nothing is ever taken away because of them.
+- Site and labels come from the operator: from the node document, or from the enrolment
+  voucher until there is one. What a device reports about itself appears only in
+  ``fact.`` labels.
+- The state is the first that applies: revoked, pending (awaiting approval), offline,
+  drained, cordoned, not ready, ready.
+- A device is offline if it never reported, its last will arrived, it has been silent
+  for longer than the slowest uplink profile allows, or it did not reconnect to a
+  restarted broker. The broker's information is only a hint and never causes a replica
+  to be removed.
 """
 
 from collections.abc import Iterable, Iterator, Mapping
@@ -25,10 +27,12 @@ from edge.trust import Ledger
 SILENT_FOR_MAX = 25 * 3600.0
 """Seconds: a metered uplink reports once a day, and may be an hour late."""
 RETURN_WITHIN = 60.0
-"""Seconds for a device to come back to a broker that started anew; devices try
-again within 5 s, a loaded broker takes a while to shake 10,000 hands."""
+"""Seconds for a device to reconnect to a restarted broker.
+
+Devices retry within 5 s, but 10,000 TLS handshakes take a loaded broker a while.
+"""
 SHARED_MAX = 16_384
-"""Words on neighbours that are kept once for all who say them: one for each device."""
+"""Neighbour entries that are interned to save memory; about one per device."""
 
 NodeState = Literal[
     "revoked", "pending", "offline", "drained", "cordoned", "not ready", "ready"
@@ -36,48 +40,48 @@ NodeState = Literal[
 
 
 class HasSchema(Protocol):
-    """Something signed, with the schema number it takes to read it."""
+    """A signed document that needs a certain schema number to be read."""
 
     @property
     def schema(self) -> int:
-        """Return the number."""
+        """Return the schema number needed to read it."""
 
 
 Readable = TypeVar("Readable", bound=HasSchema)
 
 
 class Heard(Struct, frozen=True, kw_only=True, gc=False):
-    """The newest report of a device; ``facts`` are the last it ever told."""
+    """A device's latest report, with the last hardware facts it sent."""
 
     report: Report
     at: float
-    """When the hub took it in, by the hub's clock."""
+    """When the hub received it, by the hub's clock."""
     facts: Facts | None = None
     labels: Mapping[str, str] = field(default_factory=dict)
-    """What follows from these, as ``fact.`` labels."""
+    """The facts as ``fact.`` labels."""
     doubts: tuple[Neighbour, ...] = ()
-    """The neighbours in its report that are not alive for it."""
+    """The neighbours that the report does not list as alive."""
 
 
 class Presence(Struct, frozen=True, kw_only=True, gc=False):
-    """What the broker lets us guess: the last live word, and whether it was a will."""
+    """Whether a device's last live MQTT message showed it online, and when."""
 
     is_online: bool
     at: float
 
 
 class Standing(Struct, frozen=True, kw_only=True, gc=False):
-    """One member of the fleet, as of now."""
+    """The current status of one device in the fleet."""
 
     name: NodeName
     device: str
     site: SiteName
     labels: Mapping[str, str]
-    """What the operator gave it."""
+    """The labels set by the operator."""
     facts_labels: Mapping[str, str]
     scheduling: Scheduling
     is_approved: bool
-    """Whether it may run anything."""
+    """Whether an operator allowed it to run workloads."""
     is_revoked: bool
     is_reporting: bool
     heard: Heard | None
@@ -86,7 +90,7 @@ class Standing(Struct, frozen=True, kw_only=True, gc=False):
 
     @property
     def state(self) -> NodeState:
-        """Return the one word for it."""
+        """Return the device's state as shown to users."""
         if self.is_revoked:
             return "revoked"
         if not self.is_approved:
@@ -99,13 +103,13 @@ class Standing(Struct, frozen=True, kw_only=True, gc=False):
 
     @property
     def trouble(self) -> str:
-        """Return why it can run no container, "" where it can."""
+        """Return why the device cannot run containers, or "" if it can."""
         facts = self.heard.facts if self.heard else None
         return facts.trouble if facts else ""
 
     @property
     def schema(self) -> int:
-        """Return the schema number that the device reads, 0 until it reported."""
+        """Return the schema number the device supports, or 0 until it reports."""
         return schemas.read(self.heard.report.schemas) if self.heard else 0
 
     @property
@@ -115,11 +119,11 @@ class Standing(Struct, frozen=True, kw_only=True, gc=False):
 
     @property
     def release(self) -> str:
-        """Return the version of its edge-node, "" until it says one."""
+        """Return the device's edge-node version, or "" until it reports one."""
         return schemas.release(self.heard.report.schemas) if self.heard else ""
 
     def readable(self, documents: Iterable[Readable]) -> Iterator[Readable]:
-        """Yield what the device understands: an order is never half understood."""
+        """Yield the documents whose schema the device fully supports."""
         return readable(documents, self.schema or schemas.FIRST)
 
     @property
@@ -129,45 +133,45 @@ class Standing(Struct, frozen=True, kw_only=True, gc=False):
 
 
 class Signals(Struct, frozen=True, kw_only=True):
-    """Everything the hub heard, apart from signed documents that stay."""
+    """The liveness data that the hub has received: reports and broker presence."""
 
     heard: Mapping[str, Heard] = field(default_factory=dict)
     """By device id."""
     presence: Mapping[str, Presence] = field(default_factory=dict)
     """By device id."""
     broker_since: float = 0.0
-    """When the broker last began with nobody connected; 0.0 when unknown."""
+    """When the broker last started with no clients connected; 0.0 if unknown."""
     listens_since: float = 0.0
-    """When the hub began to listen; infinite while it does not, 0.0 for always."""
+    """When the hub subscribed; infinite while it has not, 0.0 if it always was."""
 
 
-def readable(documents: Iterable[Readable], number: int) -> Iterator[Readable]:
-    """Yield what a device understands that reads a schema number."""
-    return (each for each in documents if each.schema <= number)
+def readable(documents: Iterable[Readable], schema: int) -> Iterator[Readable]:
+    """Yield the documents that a device with this schema number can read."""
+    return (each for each in documents if each.schema <= schema)
 
 
-def common_schema(ledger: Ledger, heard: Mapping[str, Heard]) -> int:
-    """Return the schema number that this hub and all its devices read.
+def common_schema(ledger: Ledger, reports: Mapping[str, Heard]) -> int:
+    """Return the highest schema number that this hub and all devices support.
 
-    Devices report in it: in rollouts a device believes what others report.
+    Devices report in this schema, because in rollouts they read each other's reports.
     """
-    read = (
+    supported = (
         schemas.read(each.report.schemas)
-        for device, each in heard.items()
+        for device, each in reports.items()
         if not ledger.is_revoked(device)
     )
-    return min((schemas.newest(), *read))
+    return min((schemas.newest(), *supported))
 
 
 def take_in(
-    report: Report, at: float, facts: Facts | None, before: Heard | None = None
+    report: Report, at: float, facts: Facts | None, previous: Heard | None = None
 ) -> Heard:
-    """Return what is remembered of a report; ``facts`` are the last it told."""
-    if before is not None and before.facts == facts:
-        labels = before.labels
+    """Return the record for a report; ``facts`` are the device's latest facts."""
+    if previous is not None and previous.facts == facts:
+        labels = previous.labels
     else:
         labels = facts_labels(facts) if facts else {}
-    neighbours = tuple(map(_shared, report.neighbours))
+    neighbours = tuple(map(_intern, report.neighbours))
     return Heard(
         report=msgspec.structs.replace(report, neighbours=neighbours),
         at=at,
@@ -178,35 +182,36 @@ def take_in(
 
 
 @lru_cache(maxsize=SHARED_MAX)
-def _shared(said: Neighbour) -> Neighbour:
-    """Return the first of equal words: all of a site say the same of each other."""
-    return said
+def _intern(neighbour: Neighbour) -> Neighbour:
+    """Return one shared object for equal entries; a site's reports repeat them."""
+    return neighbour
 
 
 def fold(ledger: Ledger, signals: Signals, now: float) -> dict[NodeName, Standing]:
-    """Return every member that joined, by name, in the order of names.
+    """Return the status of every enrolled device, keyed and sorted by name.
 
-    One that was revoked is left out as soon as another device has its name.
+    A revoked device is omitted once another device has its name.
     """
-    standings = (
-        _standing(ledger, enrolled.member, signals, now)
+    statuses = (
+        _build_status(ledger, enrolled.member, signals, now)
         for device, enrolled in ledger.members.items()
         if ledger.names.get(enrolled.member.name, device) == device
     )
-    return {each.name: each for each in sorted(standings, key=lambda each: each.name)}
+    return {each.name: each for each in sorted(statuses, key=lambda each: each.name)}
 
 
 def known_at(ledger: Ledger, signals: Signals) -> float:
-    """Return when it is known who is there, 0.0 if it is already.
+    """Return when the hub will know which devices are online; 0.0 if it does.
 
-    A hub that started anew takes everybody for online whose last report is young. Who
-    is away is told by last wills, or by not returning.
+    A restarted hub assumes that every device with a recent report is online, until its
+    last will arrives or it fails to reconnect.
     """
     since = signals.listens_since
     silent = (
         device
         for device in signals.heard
-        if not ledger.is_revoked(device) and not _is_told(signals, device, since)
+        if not ledger.is_revoked(device)
+        and not _has_presence_since(signals, device, since)
     )
     return since + RETURN_WITHIN if since and any(silent) else 0.0
 
@@ -214,41 +219,41 @@ def known_at(ledger: Ledger, signals: Signals) -> float:
 def standing_of(
     ledger: Ledger, signals: Signals, name: str, now: float
 ) -> Standing | None:
-    """Return one member by name."""
+    """Return the status of the device with this name, if any."""
     enrolled = ledger.member_named(name)
-    return _standing(ledger, enrolled.member, signals, now) if enrolled else None
+    return _build_status(ledger, enrolled.member, signals, now) if enrolled else None
 
 
 def sealed(ledger: Ledger) -> dict[str, frozenset[str]]:
     """Return the names of the secrets that are sealed to each device id."""
-    found: dict[str, set[str]] = {}
+    by_device: dict[str, set[str]] = {}
     for name, recipients in ledger.secrets.items():
         for recipient in recipients:
-            found.setdefault(recipient, set()).add(name)
-    return {device: frozenset(secrets) for device, secrets in found.items()}
+            by_device.setdefault(recipient, set()).add(name)
+    return {device: frozenset(secrets) for device, secrets in by_device.items()}
 
 
 def view(
-    standing: Standing, secrets: frozenset[str], former_slots: Iterable[Slot] = ()
+    status: Standing, secrets: frozenset[str], former_slots: Iterable[Slot] = ()
 ) -> NodeView:
-    """Return a member as placement sees it."""
-    bare = NodeView(
-        name=standing.name,
-        site=standing.site,
-        labels=standing.all_labels,
-        scheduling=standing.scheduling,
-        ready=standing.is_approved,
-        reporting=standing.is_reporting,
+    """Convert a device's status into the scheduler's input."""
+    base = NodeView(
+        name=status.name,
+        site=status.site,
+        labels=status.all_labels,
+        scheduling=status.scheduling,
+        ready=status.is_approved,
+        reporting=status.is_reporting,
         sealed=secrets,
-        schema=standing.schema,
-        volumes=standing.volumes,
+        schema=status.schema,
+        volumes=status.volumes,
         former_slots=tuple(former_slots),
     )
-    facts = standing.heard.facts if standing.heard else None
+    facts = status.heard.facts if status.heard else None
     if facts is None:
-        return bare
+        return base
     return msgspec.structs.replace(
-        bare,
+        base,
         architecture=facts.architecture,
         memory=facts.memory,
         cpus=facts.cpus,
@@ -260,39 +265,42 @@ def view(
     )
 
 
-def _standing(ledger: Ledger, member: Member, signals: Signals, now: float) -> Standing:
+def _build_status(
+    ledger: Ledger, member: Member, signals: Signals, now: float
+) -> Standing:
     node = ledger.nodes.get(member.device)
-    word = ledger.word_on(member.device)
-    heard = signals.heard.get(member.device)
+    operator_info = ledger.word_on(member.device)
+    latest = signals.heard.get(member.device)
     presence = signals.presence.get(member.device)
-    is_online = heard is not None and (presence is None or presence.is_online)
-    last_seen = _last_seen(heard, presence)
+    is_online = latest is not None and (presence is None or presence.is_online)
+    last_seen = _last_seen(latest, presence)
     return Standing(
         name=NodeName(member.name),
         device=member.device,
-        site=SiteName(word.site if word else ""),
-        labels=word.labels if word else {},
-        facts_labels=heard.labels if heard else {},
+        site=SiteName(operator_info.site if operator_info else ""),
+        labels=operator_info.labels if operator_info else {},
+        facts_labels=latest.labels if latest else {},
         scheduling=node.scheduling if node else "active",
         is_approved=ledger.may_run(member.device),
         is_revoked=ledger.is_revoked(member.device),
-        is_reporting=is_online and _is_back(last_seen, signals.broker_since, now),
-        heard=heard,
+        is_reporting=is_online
+        and _is_recently_seen(last_seen, signals.broker_since, now),
+        heard=latest,
         last_seen=last_seen,
     )
 
 
-def _is_told(signals: Signals, device: str, since: float) -> bool:
+def _has_presence_since(signals: Signals, device: str, since: float) -> bool:
     presence = signals.presence.get(device)
     return presence is not None and presence.at >= since
 
 
-def _is_back(last_seen: float, broker_since: float, now: float) -> bool:
-    """Return whether a device was heard lately, and by the broker of today."""
+def _is_recently_seen(last_seen: float, broker_since: float, now: float) -> bool:
+    """Return whether a device was seen recently, and since the broker restarted."""
     is_missing = last_seen < broker_since and now - broker_since > RETURN_WITHIN
     return not is_missing and now - last_seen <= SILENT_FOR_MAX
 
 
-def _last_seen(heard: Heard | None, presence: Presence | None) -> float:
+def _last_seen(latest: Heard | None, presence: Presence | None) -> float:
     live = presence.at if presence is not None and presence.is_online else 0.0
-    return max(heard.at if heard else 0.0, live)
+    return max(latest.at if latest else 0.0, live)

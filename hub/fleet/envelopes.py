@@ -1,9 +1,8 @@
-"""The newest envelope of every stream, in memory, as it was signed.
+"""In-memory cache of the latest signed envelope of every document stream.
 
-A mirror of the database for whoever has to send documents on: publishing a deploy
-reads no disk. Trust documents are kept from the first to the last, because a device
-that was away follows the chain; older versions of deployments, because there is a way
-back to them. Nothing is judged here.
+It mirrors the database, so publishing a deployment reads no disk. All trust documents
+are kept, because a device that was offline follows their chain. Older deployment
+revisions are kept for rollbacks. Nothing is verified here.
 """
 
 from collections.abc import Iterable, Iterator
@@ -19,11 +18,11 @@ from hub.fleet.versions import Lineage, spared_by
 COMMA = 1
 FRAME = len(b'{"documents":[]}')
 BUNDLE_BUDGET = envelope.BUNDLE_MAX - 8 * 1024
-"""Bytes for a bundle; the rest is for the topic and MQTT's own header."""
+"""Bytes available to a bundle; the rest is for the topic and the MQTT header."""
 
 
 class Kept(Struct, frozen=True, kw_only=True, gc=False):
-    """A stored envelope, with what its document says of itself."""
+    """A signed envelope with its document's metadata; stored with rollout evidence."""
 
     stream: str
     counter: tuple[int, ...]
@@ -32,13 +31,13 @@ class Kept(Struct, frozen=True, kw_only=True, gc=False):
     is_end: bool = False
     """Whether it is a tombstone."""
     fallback: int = 0
-    """Of a deployment: the version to go back to, 0 for none."""
+    """For a deployment, the revision to roll back to; 0 for none."""
     schema: int = schemas.FIRST
-    """The schema number that a device has to read."""
+    """The schema number that a device needs to read it."""
 
     @property
     def is_whole(self) -> bool:
-        """Return whether the envelope holds what the digest says."""
+        """Return whether the envelope's content matches the digest."""
         try:
             sealed = envelope.decode(self.envelope)
         except WireError:
@@ -47,7 +46,7 @@ class Kept(Struct, frozen=True, kw_only=True, gc=False):
 
 
 class Shelf(Struct):
-    """Stream → newest envelope; `put` is its only change."""
+    """The latest envelope of each stream; only `put` modifies it."""
 
     newest: dict[str, Kept] = field(default_factory=dict)
     trust: list[Kept] = field(default_factory=list)
@@ -57,8 +56,8 @@ class Shelf(Struct):
     lineage: Lineage = field(default_factory=Lineage)
 
     def put(self, document: Document, digest: str, data: bytes) -> Kept:
-        """Keep a document that was accepted; it replaces the one before."""
-        kept = Kept(
+        """Cache an accepted document, replacing its stream's previous one."""
+        cached = Kept(
             stream=document.stream,
             counter=document.counter,
             digest=digest,
@@ -67,44 +66,44 @@ class Shelf(Struct):
             fallback=spared_by(document),
             schema=schemas.needed(document)[0],
         )
-        self.newest[document.stream] = kept
+        self.newest[document.stream] = cached
         if isinstance(document, Trust):
-            self.trust.append(kept)
+            self.trust.append(cached)
         if isinstance(document, Deployment | Tombstone):
             self.lineage.put(document, digest, data)
         if isinstance(document, Secret):
             self.sealed.setdefault(document.recipient, set()).add(document.stream)
-        return kept
+        return cached
 
     def get(self, stream: str) -> Kept | None:
-        """Return the newest of a stream."""
+        """Return the latest document of a stream."""
         return self.newest.get(stream)
 
-    def way_back(self, kept: Kept) -> Kept | None:
-        """Return the version that a deployment goes back to, if there is one here."""
-        if not kept.fallback:
+    def way_back(self, cached: Kept) -> Kept | None:
+        """Return the revision that a deployment rolls back to, if it is cached."""
+        if not cached.fallback:
             return None
-        name = kept.stream.partition("/")[2]
-        found = self.lineage.revision(name, kept.fallback)
-        if found is None:
+        name = cached.stream.partition("/")[2]
+        revision = self.lineage.revision(name, cached.fallback)
+        if revision is None:
             return None
         return Kept(
-            stream=kept.stream,
-            counter=(kept.fallback,),
-            digest=found.digest,
-            envelope=found.envelope,
-            schema=schemas.needed(found.document)[0],
+            stream=cached.stream,
+            counter=(cached.fallback,),
+            digest=revision.digest,
+            envelope=revision.envelope,
+            schema=schemas.needed(revision.document)[0],
         )
 
     def trust_since(self, version: int) -> tuple[Kept, ...]:
-        """Return trust documents newer than ``version``, oldest first, one bundle."""
+        """Return one bundle of trust documents after ``version``, oldest first."""
         newer = (each for each in self.trust if each.counter > (version,))
         return fitting(newer)
 
     def trusted(self) -> Iterator[Trust]:
-        """Yield everything that root ever said, oldest first."""
-        for kept in self.trust:
-            sealed = envelope.decode(kept.envelope)
+        """Yield all trust documents, oldest first."""
+        for cached in self.trust:
+            sealed = envelope.decode(cached.envelope)
             document = documents.parse(sealed.payload_type, sealed.body)
             if isinstance(document, Trust):
                 yield document
@@ -114,71 +113,72 @@ class Shelf(Struct):
         return fitting(reversed(self.trust[-count:]))[::-1]
 
     def page(self, prefix: str, after: str) -> tuple[tuple[Kept, ...], str]:
-        """Return one bundle of streams that begin so, and where to go on ("": end)."""
+        """Return one bundle of streams with a prefix, and the next cursor or ""."""
         streams = sorted(
             stream
             for stream in self.newest
             if stream.startswith(prefix) and stream > after
         )
-        found = fitting(self.newest[stream] for stream in streams)
-        return found, found[-1].stream if len(found) < len(streams) else ""
+        documents = fitting(self.newest[stream] for stream in streams)
+        return documents, documents[-1].stream if len(documents) < len(streams) else ""
 
 
 def fitting(
     candidates: Iterator[Kept], reserved: int = 0, count: int = 0
 ) -> tuple[Kept, ...]:
-    """Return as many of the first candidates as go into one bundle.
+    """Return as many of the first candidates as fit in one bundle.
 
-    ``reserved`` bytes and ``count`` documents are left free for what comes after.
+    ``reserved`` bytes and ``count`` documents are left free for later additions.
     """
     room = BUNDLE_BUDGET - FRAME - reserved
-    found: list[Kept] = []
-    for kept in candidates:
-        room -= len(kept.envelope) + COMMA
-        if room < 0 or len(found) + count >= envelope.BUNDLE_COUNT_MAX:
+    selected: list[Kept] = []
+    for cached in candidates:
+        room -= len(cached.envelope) + COMMA
+        if room < 0 or len(selected) + count >= envelope.BUNDLE_COUNT_MAX:
             break
-        found.append(kept)
-    return tuple(found)
+        selected.append(cached)
+    return tuple(selected)
 
 
-def parts(documents: Iterable[Kept], room: int) -> tuple[tuple[Kept, ...], ...]:
-    """Return documents in bundles of about so many bytes, in their order."""
-    found: list[list[Kept]] = []
-    left = 0
-    for kept in documents:
-        left -= len(kept.envelope) + COMMA
-        if not found or left < 0:
-            found.append([])
-            left = room - len(kept.envelope)
-        found[-1].append(kept)
-    return tuple(tuple(part) for part in found)
+def parts(documents: Iterable[Kept], size: int) -> tuple[tuple[Kept, ...], ...]:
+    """Split documents into bundles of about ``size`` bytes, keeping their order."""
+    bundles: list[list[Kept]] = []
+    remaining = 0
+    for cached in documents:
+        remaining -= len(cached.envelope) + COMMA
+        if not bundles or remaining < 0:
+            bundles.append([])
+            remaining = size - len(cached.envelope)
+        bundles[-1].append(cached)
+    return tuple(tuple(part) for part in bundles)
 
 
-def basis(ledger: Ledger, shelf: Shelf, plan: Plan) -> frozenset[str]:
-    """Return the digests of the documents about devices that a plan names.
+def basis(ledger: Ledger, cache: Shelf, plan: Plan) -> frozenset[str]:
+    """Return the digests of the device documents that a site plan refers to.
 
-    One that is newer by now is none of them: who holds the plan may hold the older.
+    A document that has been updated since is omitted: a device with the plan may have
+    the older version.
     """
     versions = {
         **{f"member/{each.device}": each.member_version for each in plan.members},
         **{f"node/{each.device}": each.node_version for each in plan.members},
     }
-    found = (shelf.get(stream) for stream in told_of(ledger, plan))
+    documents = (cache.get(stream) for stream in told_of(ledger, plan))
     return frozenset(
-        kept.digest
-        for kept in found
-        if kept and kept.counter == (versions.get(kept.stream, 1),)
+        cached.digest
+        for cached in documents
+        if cached and cached.counter == (versions.get(cached.stream, 1),)
     )
 
 
 def told_of(ledger: Ledger, plan: Plan) -> Iterable[str]:
-    """Return the streams that say who a plan's devices are, in order of judging."""
-    far = (each.device for each in plan.doors)
-    listed = dict.fromkeys((*(each.device for each in plan.members), *far))
-    named = [each for each in listed if each in ledger.members]
-    vouchers = {ledger.members[each].member.voucher for each in named}
+    """Return the streams that identify a plan's devices, in verification order."""
+    remote = (each.device for each in plan.doors)
+    listed = dict.fromkeys((*(each.device for each in plan.members), *remote))
+    members = [each for each in listed if each in ledger.members]
+    vouchers = {ledger.members[each].member.voucher for each in members}
     return (
         *(f"voucher/{each}" for each in sorted(vouchers)),
-        *(f"member/{each}" for each in named),
-        *(f"node/{each}" for each in named),
+        *(f"member/{each}" for each in members),
+        *(f"node/{each}" for each in members),
     )

@@ -1,19 +1,18 @@
-"""What devices say of their neighbours, and what that makes of each.
+"""Classifies each device's connectivity from what its neighbours report about it.
 
-- Words count of devices of the same site that the hub hears itself. They decide
-  nothing: they are for people, and for knowing why a device is silent.
-- *relayed*: not heard here, but a signed sign of life rose within the last moments.
-  *Cut from hub*: neighbours say it is alive, and nothing proves it.
-- *dead*: neighbours say so, none says otherwise, and the hub hears nothing.
-- *partitioned*: the hub hears it, and neighbours that the hub hears as well do not.
-  Of a site in parts the largest is taken for the site; of equal parts none is.
-- The broker takes a device for connected until it missed a sign of life, which takes
-  longer than its neighbours need. One that most of them call dead, and of which nothing
-  came since, is not heard: its connection alone says nothing.
+- Only observations by connected devices of the same site count. They affect no
+  decision; they explain to users why a device is silent.
+- *relayed*: not connected, but neighbours forwarded a recent signed heartbeat.
+- *cut from hub*: neighbours report it alive, but there is no signed proof.
+- *dead*: neighbours report it dead, none disagrees, and it is not connected.
+- *partitioned*: it is connected to the hub, but other connected neighbours cannot reach
+  it. The largest part of a split site counts as the site; in a tie, none does.
+- The broker needs longer than the neighbours to notice a dead device. So a device that
+  most neighbours report dead, and that has sent nothing since, counts as not connected.
 
-A sign of life is signed by its device and numbered, and has no time in it. That its
-number rose, in a report the hub hears live, proves that the device was well since the
-number before; the first one that is ever seen proves nothing yet.
+A heartbeat is signed by its device and has a sequence number but no time. A higher
+number in a live report proves that the device was alive since the previous number; the
+first heartbeat seen proves nothing.
 """
 
 from collections import defaultdict
@@ -31,41 +30,43 @@ from hub.fleet.devices import Standing
 from netmesh import gossip
 
 FRESH_FOR = 45.0
-"""Seconds: neighbours pass one on every 15 s."""
+"""In seconds; neighbours forward a heartbeat every 15 s."""
 
 
 class Beat(Struct, frozen=True, kw_only=True):
-    """The newest sign of life of a device; ``text`` is how it was spelled."""
+    """A device's latest heartbeat, forwarded by a neighbour; ``text`` encodes it."""
 
     sequence: int
     text: str
     at: float = 0.0
-    """When its number rose, by the hub's clock; 0.0 for never."""
+    """When its sequence number last rose, by the hub's clock; 0.0 for never."""
 
 
 def hear(
     beats: Mapping[str, Beat], ledger: Ledger, report: Report, at: float
 ) -> dict[str, Beat]:
-    """Return what a report adds; ``at`` is 0.0 for one that may be old."""
-    found: dict[str, Beat] = {}
-    for each in report.neighbours:
-        before = beats.get(each.device)
-        if not each.beat or (before is not None and each.beat == before.text):
+    """Return a report's new heartbeats; ``at`` is 0.0 if the report may be old."""
+    newer: dict[str, Beat] = {}
+    for neighbour in report.neighbours:
+        before = beats.get(neighbour.device)
+        if not neighbour.beat or (before is not None and neighbour.beat == before.text):
             continue
-        sequence = _verified(ledger, each.device, each.beat)
+        sequence = _verified_sequence(ledger, neighbour.device, neighbour.beat)
         if sequence is None or (before is not None and sequence <= before.sequence):
             continue
         rose_at = at if before is not None else 0.0
-        found[each.device] = Beat(sequence=sequence, text=each.beat, at=rose_at)
-    return found
+        newer[neighbour.device] = Beat(
+            sequence=sequence, text=neighbour.beat, at=rose_at
+        )
+    return newer
 
 
 def is_fresh(beat: Beat | None, now: float) -> bool:
-    """Return whether a device was well within the last moments."""
+    """Return whether a heartbeat proves that its device was alive recently."""
     return beat is not None and beat.at > 0.0 and now - beat.at <= FRESH_FOR
 
 
-def _verified(ledger: Ledger, device: str, text: str) -> int | None:
+def _verified_sequence(ledger: Ledger, device: str, text: str) -> int | None:
     enrolled = ledger.members.get(device)
     if enrolled is None or ledger.is_revoked(device):
         return None
@@ -84,7 +85,7 @@ NAMED_MAX = 3
 
 
 class Contact(Struct, frozen=True, kw_only=True, gc=False):
-    """How a device is connected, and who says so."""
+    """A device's connectivity state, and the evidence for it."""
 
     word: Word
     reason: str = ""
@@ -94,190 +95,209 @@ HEARD = Contact(word="heard")
 
 
 class Said(Struct, frozen=True, kw_only=True):
-    """What one device says of another."""
+    """One device's report about a neighbour."""
 
     by: NodeName
     of: Neighbour
     device: str
-    """The id of who says it."""
+    """The observer's device id."""
     at: float
-    """When the hub took it in."""
+    """When the hub received the report."""
 
 
 class _Site(Struct, kw_only=True):
-    """The devices of a site by id, and what is worth a look."""
+    """A site's devices by id, with the observations that matter."""
 
     devices: dict[str, Standing] = field(default_factory=dict)
     said: dict[str, list[Said]] = field(default_factory=dict)
     heard: dict[str, Standing] = field(default_factory=dict)
-    """Those of the devices that the hub hears."""
+    """The devices that are connected to the hub."""
 
 
 def links(
-    standings: Mapping[NodeName, Standing], beats: Mapping[str, Beat], now: float
+    statuses: Mapping[NodeName, Standing], beats: Mapping[str, Beat], now: float
 ) -> dict[NodeName, Contact]:
-    """Return how every device is connected, by name."""
+    """Return the connectivity of every device, by name."""
     sites: dict[str, _Site] = defaultdict(_Site)
-    for standing in standings.values():
-        if not standing.is_revoked:
-            sites[standing.site].devices[standing.device] = standing
-    found: dict[NodeName, Contact] = {}
+    for status in statuses.values():
+        if not status.is_revoked:
+            sites[status.site].devices[status.device] = status
+    by_name: dict[NodeName, Contact] = {}
     for site in sites.values():
-        _listen(site)
-        _leave_out_lost(site)
-        apart = _apart(site)
-        for device, standing in site.devices.items():
-            said = site.said.get(device, [])
+        _collect_observations(site)
+        _exclude_dead(site)
+        partitioned = _partitioned(site)
+        for device, status in site.devices.items():
+            observations = site.said.get(device, [])
             if device in site.heard:
-                found[standing.name] = _heard(said, apart.get(device, ()))
-            elif standing.is_reporting:
-                dead = [each for each in said if each.of.state == "dead"]
-                found[standing.name] = _silent(dead, is_proven=False)
+                by_name[status.name] = _connected_state(
+                    observations, partitioned.get(device, ())
+                )
+            elif status.is_reporting:
+                dead = [each for each in observations if each.of.state == "dead"]
+                by_name[status.name] = _disconnected_state(dead, is_proven=False)
             else:
                 fresh = is_fresh(beats.get(device), now)
-                found[standing.name] = _silent(said, is_proven=fresh)
-    return found
+                by_name[status.name] = _disconnected_state(
+                    observations, is_proven=fresh
+                )
+    return by_name
 
 
-def _listen(site: _Site) -> None:
-    """Collect what is said; that one who is heard is alive is no news."""
-    is_whole = all(each.is_reporting for each in site.devices.values())
-    for standing in site.devices.values():
-        if not standing.is_reporting or standing.heard is None:
+def _collect_observations(site: _Site) -> None:
+    """Collect observations, except "alive" for a device that is connected anyway."""
+    all_online = all(neighbour.is_reporting for neighbour in site.devices.values())
+    for status in site.devices.values():
+        if not status.is_reporting or status.heard is None:
             continue
-        heard = standing.heard
-        for each in heard.doubts if is_whole else heard.report.neighbours:
-            about = site.devices.get(each.device)
-            if about is None or (each.state == "alive" and about.is_reporting):
+        latest = status.heard
+        for neighbour in latest.doubts if all_online else latest.report.neighbours:
+            subject = site.devices.get(neighbour.device)
+            if subject is None or (neighbour.state == "alive" and subject.is_reporting):
                 continue
-            said = Said(by=standing.name, of=each, device=standing.device, at=heard.at)
-            site.said.setdefault(each.device, []).append(said)
+            observation = Said(
+                by=status.name, of=neighbour, device=status.device, at=latest.at
+            )
+            site.said.setdefault(neighbour.device, []).append(observation)
 
 
-def _leave_out_lost(site: _Site) -> None:
-    """Hear who is connected, but for those that were lost after their last word.
+def _exclude_dead(site: _Site) -> None:
+    """Set the connected devices, without those reported dead since their last message.
 
-    Whoever is cut off and lives says at once that it lost the others.
+    A partitioned device that is still alive reports at once that it lost the others.
     """
     connected = {d: each for d, each in site.devices.items() if each.is_reporting}
     if not site.said:
         site.heard = connected
         return
     site.heard = {
-        device: standing
-        for device, standing in connected.items()
-        if not _is_lost(standing, site.said.get(device, ()), len(connected) - 1)
+        device: status
+        for device, status in connected.items()
+        if not _is_reported_dead(status, site.said.get(device, ()), len(connected) - 1)
     }
-    for device, said in site.said.items():
-        site.said[device] = [each for each in said if each.device in site.heard]
+    for device, observations in site.said.items():
+        site.said[device] = [each for each in observations if each.device in site.heard]
 
 
-def _is_lost(standing: Standing, said: Iterable[Said], others: int) -> bool:
-    """Return whether most of the ``others`` lost a device, and nothing came of it."""
-    dead = [each for each in said if each.of.state == "dead"]
-    doubts = standing.heard.doubts if standing.heard else ()
-    lost = {each.device for each in doubts if each.state != "suspect"}
+def _is_reported_dead(
+    status: Standing, observations: Iterable[Said], others: int
+) -> bool:
+    """Return whether most ``others`` report it dead, with no message from it since."""
+    dead = [each for each in observations if each.of.state == "dead"]
+    suspects = status.heard.doubts if status.heard else ()
+    lost = {each.device for each in suspects if each.state != "suspect"}
     return 2 * len(dead) > others and all(
-        each.at > standing.last_seen and each.device not in lost for each in dead
+        each.at > status.last_seen and each.device not in lost for each in dead
     )
 
 
-def _silent(said: list[Said], *, is_proven: bool) -> Contact:
-    """Return what a device is that the hub does not hear."""
-    alive = _by(said, {"alive", "suspect"})
+def _disconnected_state(observations: list[Said], *, is_proven: bool) -> Contact:
+    """Classify a device that is not connected to the hub."""
+    alive = _observers(observations, {"alive", "suspect"})
     if is_proven:
-        who = f"{_named(alive)} passed on" if alive else "neighbours passed on"
-        return Contact(word="relayed", reason=f"{who} its sign of life")
+        senders = f"{_join_names(alive)} forwarded" if alive else "neighbours forwarded"
+        return Contact(word="relayed", reason=f"{senders} its heartbeat")
     if alive:
-        text = f"alive, {_says(alive)}; nothing of it arrives here"
+        text = f"alive according to {_join_names(alive)}, but it cannot reach the hub"
         return Contact(word="cut from hub", reason=text)
-    leaving = _by(said, {"leaving"})
+    leaving = _observers(observations, {"leaving"})
     if leaving:
-        return Contact(word="leaving", reason=f"it said goodbye, {_says(leaving)}")
-    dead = _by(said, {"dead"})
+        return Contact(
+            word="leaving", reason=f"shut down, according to {_join_names(leaving)}"
+        )
+    dead = _observers(observations, {"dead"})
     if dead:
-        return Contact(word="dead", reason=f"dead, {_says(dead)}{_why(said)}")
+        return Contact(
+            word="dead",
+            reason=f"dead according to {_join_names(dead)}{_reason(observations)}",
+        )
     return Contact(word="offline")
 
 
-def _heard(said: list[Said], others: Sequence[str]) -> Contact:
-    """Return what a device is that the hub hears; ``others`` it does not reach."""
-    if not (said or others):
-        return HEARD  # most of ten thousand
-    leaving = _by(said, {"leaving"})
+def _connected_state(observations: list[Said], others: Sequence[str]) -> Contact:
+    """Classify a connected device; ``others`` are the devices it cannot reach."""
+    if not (observations or others):
+        return HEARD  # the common case
+    leaving = _observers(observations, {"leaving"})
     if leaving:
-        return Contact(word="leaving", reason=f"it hands over, {_says(leaving)}")
+        return Contact(
+            word="leaving",
+            reason=f"handing over its replicas, according to {_join_names(leaving)}",
+        )
     if not others:
         return HEARD
-    lost = _by(said, LOST)
+    lost = _observers(observations, LOST)
     if lost:
-        text = f"{_named(lost)} cannot reach it, the hub can{_why(said)}"
+        text = f"{_join_names(lost)} cannot reach it, but the hub can"
+        text += _reason(observations)
     else:
-        text = f"it cannot reach {_named(others)}, the hub can"
+        text = f"it cannot reach {_join_names(others)}, but the hub can"
     return Contact(word="partitioned", reason=text)
 
 
-def _apart(site: _Site) -> dict[str, list[str]]:
-    """Return the devices that are heard and not in the largest part of the site.
+def _partitioned(site: _Site) -> dict[str, list[str]]:
+    """Return the connected devices outside the site's largest partition.
 
-    With each the names of those it does not reach.
+    Each maps to the names of the devices that it cannot reach.
     """
-    heard = site.heard
-    parts = _parts(site, heard)
+    connected = site.heard
+    parts = _partitions(site, connected)
     most = max((len(part) for part in parts), default=0)
     largest = [part for part in parts if len(part) == most]
-    found: dict[str, list[str]] = {}
+    unreachable: dict[str, list[str]] = {}
     for part in parts:
         if len(parts) > 1 and largest != [part]:
-            others: list[str] = sorted(heard[each].name for each in heard.keys() - part)
-            found |= dict.fromkeys(part, others)
-    return found
+            others: list[str] = sorted(
+                connected[each].name for each in connected.keys() - part
+            )
+            unreachable |= dict.fromkeys(part, others)
+    return unreachable
 
 
-def _parts(site: _Site, heard: Mapping[str, Standing]) -> list[set[str]]:
-    """Return the devices that are heard, in parts that do not reach each other."""
-    apart = {
+def _partitions(site: _Site, connected: Mapping[str, Standing]) -> list[set[str]]:
+    """Group the connected devices into partitions that cannot reach each other."""
+    broken_links = {
         frozenset({each.device, device})
-        for device, said in site.said.items()
-        if device in heard
-        for each in said
+        for device, observations in site.said.items()
+        if device in connected
+        for each in observations
         if each.of.state in LOST
     }
-    if not apart:
-        return [set(heard)]
+    if not broken_links:
+        return [set(connected)]
     parts: list[set[str]] = []
-    left = set(heard)
-    while left:
-        part = _reached(min(left), left, apart)
-        left -= part
+    remaining = set(connected)
+    while remaining:
+        part = _reachable(min(remaining), remaining, broken_links)
+        remaining -= part
         parts.append(part)
     return parts
 
 
-def _reached(first: str, among: set[str], apart: set[frozenset[str]]) -> set[str]:
-    part, edge = {first}, [first]
-    while edge:
-        here = edge.pop()
-        near = {e for e in among - part if frozenset({here, e}) not in apart}
-        part |= near
-        edge += sorted(near)
+def _reachable(
+    first: str, among: set[str], broken_links: set[frozenset[str]]
+) -> set[str]:
+    part, frontier = {first}, [first]
+    while frontier:
+        device = frontier.pop()
+        adjacent = {
+            e for e in among - part if frozenset({device, e}) not in broken_links
+        }
+        part |= adjacent
+        frontier += sorted(adjacent)
     return part
 
 
-def _by(said: Iterable[Said], states: Iterable[str]) -> list[str]:
-    return [each.by for each in said if each.of.state in states]
+def _observers(observations: Iterable[Said], states: Iterable[str]) -> list[str]:
+    return [each.by for each in observations if each.of.state in states]
 
 
-def _says(names: list[str]) -> str:
-    return f"{'says' if len(names) == 1 else 'say'} {_named(names)}"
-
-
-def _why(said: Iterable[Said]) -> str:
-    reasons = [each.of.reason for each in said if each.of.reason]
+def _reason(observations: Iterable[Said]) -> str:
+    reasons = [each.of.reason for each in observations if each.of.reason]
     return f" ({reasons[0]})" if reasons else ""
 
 
-def _named(names: Sequence[str]) -> str:
+def _join_names(names: Sequence[str]) -> str:
     if len(names) > NAMED_MAX:
         return f"{', '.join(names[:NAMED_MAX])} and {len(names) - NAMED_MAX} more"
     return " and ".join([", ".join(names[:-1]), names[-1]] if names[1:] else names)

@@ -1,9 +1,8 @@
-"""How much one sender may do, and how much it may hold, however many senders there are.
+"""Per-client rate limits and quotas, in bounded memory.
 
-`Buckets` limit what is done: so many at once, so many a second. The table itself is
-bounded: when it is full, whoever was silent longest is forgotten, which is no worse
-than a full bucket. ``now`` is monotonic, in seconds. `Shares` limit what is held:
-connections, or bytes in memory.
+`RateLimiter` has a token bucket per sender. When its table is full, the least recently
+seen sender is dropped, which only gives it a full bucket. ``now`` is monotonic, in
+seconds. `Quota` limits what senders hold at once: connections, or bytes in memory.
 """
 
 import ipaddress
@@ -16,45 +15,49 @@ from edge.rates import Bucket, Rate
 
 SENDERS_MAX = 4096
 NETWORK_BITS = 64
-"""Of an IPv6 address; the rest its holder chooses, anew for each connection if need be.
-"""
+"""Prefix that identifies an IPv6 client, which can vary the rest per connection."""
 WAIT_MAX = 60.0
 """Seconds a long poll may wait; proxies cut longer ones."""
 
 
 class Crowd(Struct, frozen=True, kw_only=True):
-    """How many connections a server has, and how long one of them may say nothing."""
+    """A server's connection limits and its timeout for idle connections."""
 
     served_max: int = 4_000
-    """Requests and long polls at a time; more are answered 503."""
+    """Concurrent requests and long polls; more get status 503."""
     open_max: int = 8_000
-    """Connections in all, those that still shake hands included; more are cut off."""
+    """Total connections, including those in the TLS handshake; more are closed."""
     address_max: int = 1_000
-    """Connections of one address: a large site behind one router may join at once, or a
-    proxy stand before the hub, and three quarters are left for others."""
+    """Connections per address.
+
+    A large site or a proxy may share one address, and three quarters are still left for
+    others.
+    """
     silent_for: float = 10.0
-    """Seconds for the handshake, and again for the head of a request; a small board on
-    a slow line needs about two."""
+    """Seconds for the TLS handshake, and again for the request headers.
+
+    A small board on a slow link needs about two.
+    """
 
 
 def sender(address: str) -> str:
-    """Return for whom an address counts: itself, or its network where it has many.
+    """Return the rate limit key of an address: itself, or its IPv6 /64 network.
 
-    A socket of both families shows IPv4 as ``::ffff:10.0.0.1``.
+    A dual-stack socket shows IPv4 addresses as ``::ffff:10.0.0.1``.
     """
     try:
-        found = ipaddress.ip_address(address.partition("%")[0])
+        parsed = ipaddress.ip_address(address.partition("%")[0])
     except ValueError:
         return address
-    if isinstance(found, ipaddress.IPv4Address):
+    if isinstance(parsed, ipaddress.IPv4Address):
         return address
-    if found.ipv4_mapped is not None:
-        return str(found.ipv4_mapped)
-    return str(ipaddress.ip_network((found, NETWORK_BITS), strict=False))
+    if parsed.ipv4_mapped is not None:
+        return str(parsed.ipv4_mapped)
+    return str(ipaddress.ip_network((parsed, NETWORK_BITS), strict=False))
 
 
 class Buckets(Struct):
-    """One bucket for each sender, all with the same rate."""
+    """One token bucket per sender, all with the same rate."""
 
     rate: Rate
     buckets: dict[str, Bucket] = field(default_factory=dict)
@@ -62,47 +65,45 @@ class Buckets(Struct):
     def take(self, sender: str, now: float) -> bool:
         """Take one token; return whether there was one."""
         bucket = self.buckets.pop(sender, None) or Bucket(self.rate)
-        self._keep(sender, bucket)
+        self._touch(sender, bucket)
         return bucket.take(now)
 
     def give_back(self, sender: str) -> None:
-        """Return a token that was taken for something that turned out welcome."""
+        """Refund the token of a request that turned out to be legitimate."""
         bucket = self.buckets.get(sender)
         if bucket is not None:
             bucket.give_back()
 
-    def _keep(self, sender: str, bucket: Bucket) -> None:
-        """Put the sender last: the first in the table was silent longest."""
+    def _touch(self, sender: str, bucket: Bucket) -> None:
+        """Move the sender to the end of the table, evicting the oldest if full."""
         if len(self.buckets) >= SENDERS_MAX:
             del self.buckets[next(iter(self.buckets))]
         self.buckets[sender] = bucket
 
 
 class Shares(Struct, kw_only=True):
-    """What all senders together may hold, and how much of it one of them."""
+    """Limits how much of a resource senders may hold, in total and each."""
 
     all_max: int
     each_max: int
     held: dict[str, int] = field(default_factory=dict)
-    """By sender; who holds nothing is not in it."""
+    """Amount held by each sender; senders that hold nothing are absent."""
     total: int = 0
 
     def hold(self, sender: str) -> "Hold":
-        """Return something that grows while its block lasts, and is given back."""
+        """Return an empty reservation, to be used as a context manager."""
         return Hold(self, sender)
 
 
 class Hold:
-    """One thing that a sender holds."""
+    """A sender's share of a quota, released when its ``with`` block ends."""
 
     def __init__(self, shares: Shares, sender: str) -> None:
-        """Hold nothing yet."""
         self._shares = shares
         self._sender = sender
         self._amount = 0
 
     def __enter__(self) -> Self:
-        """Return itself."""
         return self
 
     def __exit__(
@@ -111,11 +112,11 @@ class Hold:
         error: BaseException | None,
         trace: TracebackType | None,
     ) -> None:
-        """Give all of it back."""
+        """Release the whole reservation."""
         self._change(-self._amount)
 
     def grow(self, amount: int) -> bool:
-        """Hold more; return whether there was room for it."""
+        """Reserve more; return False if that would exceed the quota."""
         shares = self._shares
         held = shares.held.get(self._sender, 0) + amount
         if held > shares.each_max or shares.total + amount > shares.all_max:

@@ -1,15 +1,15 @@
-"""Reconcile the broker's retained messages: wanted × published → what to send.
+"""Reconciles the broker's retained messages: compares desired with published content.
 
-- A topic whose message says what is wanted is left alone. So is one that says more, as
-  long as the receiver holds the surplus: a device that just took in a deployment is
-  not woken to be told that it did. A large surplus may be worth that.
-- What a topic holds is unknown after a reconnect (the broker may have been wiped): then
-  it is set again, or cleared.
-- What is too much for every device's topic is not kept there: it is sent ahead, once,
-  to whoever is connected, and counts as given until the device connects anew.
-- Trust and revocation go first, secrets before the assignments that need them.
+- A topic that has the desired content is left alone. So is one with extra documents
+  that the receiver already has, so that a device is not woken just after it accepted a
+  deployment. A large surplus can still be worth removing.
+- After a reconnect every topic's content is unknown (the broker may have been wiped),
+  so it is set or cleared again.
+- Content too large to retain for every device is sent once, unretained, and counts as
+  delivered until the device reconnects.
+- Trust and revocation go first, and secrets before the assignments that need them.
 
-Performing a plan and planning again gives an empty plan.
+Planning again after performing a plan gives an empty plan.
 """
 
 import hashlib
@@ -22,68 +22,68 @@ from edge import envelope
 from hub.fleet.envelopes import Kept, parts
 
 PART = 128 * 1024
-"""Bytes of a message that is sent ahead: what comes after it need not wait long."""
+"""Size of an unretained message; small, so that later messages are not held up."""
 
 
 class Wanted(Struct, frozen=True, kw_only=True):
-    """What a retained topic should hold; without documents it should be empty."""
+    """The desired content of a retained topic; with no content, it is cleared."""
 
     topic: str
     documents: tuple[Kept, ...] = ()
     ahead: tuple[Kept, ...] = ()
-    """What is sent before, and not kept by the broker."""
+    """Documents that are sent first, without being retained."""
     text: bytes = b""
-    """In the place of documents: a message that is none."""
+    """A plain payload to publish instead of documents."""
     spare: frozenset[str] = frozenset()
-    """Digests that may stay in the message because the receiver holds them."""
+    """Digests that may stay in the message because the receiver already has them."""
     spare_max: float = math.inf
-    """How many of them."""
+    """How many surplus documents may stay."""
     rank: int = 0
     """Order of sending; lower is earlier."""
 
     @property
     def digests(self) -> tuple[str, ...]:
-        """Return the identity of each document, in order."""
+        """Return the digest of each document, in order."""
         if self.text:
             return (hashlib.sha256(self.text).hexdigest(),)
         return tuple(each.digest for each in (*self.ahead, *self.documents))
 
 
 class Publish(Struct, frozen=True, kw_only=True):
-    """Set a retained message."""
+    """The action of setting a retained message."""
 
     topic: str
     leaves: tuple[str, ...]
-    """What was given there afterwards."""
+    """The digests that count as published on the topic afterwards."""
     documents: tuple[Kept, ...] = ()
     ahead: tuple[Kept, ...] = ()
     text: bytes = b""
 
     @property
     def is_whole(self) -> bool:
-        """Return whether the broker keeps everything that was given there."""
+        """Return whether the broker retains everything that is published."""
         return len(self.leaves) == len(self.documents) or bool(self.text)
 
     @property
     def passing(self) -> Iterator[bytes]:
-        """Yield the messages to send before, which nobody keeps."""
+        """Yield the payloads to send first, without retaining them."""
         for part in parts(self.ahead, PART):
             yield envelope.bundle(each.envelope for each in part)
 
     @property
     def payload(self) -> bytes:
-        """Return the message."""
+        """Return the payload to retain."""
         return self.text or envelope.bundle(each.envelope for each in self.documents)
 
 
 class Clear(Struct, frozen=True, kw_only=True):
-    """Remove a retained message."""
+    """The action of removing a retained message."""
 
     topic: str
 
     @property
     def leaves(self) -> tuple[str, ...]:
-        """Return what the topic holds afterwards: nothing."""
+        """Return the digests on the topic afterwards: none."""
         return ()
 
 
@@ -92,9 +92,9 @@ Published = Mapping[str, tuple[str, ...]]
 """Topic → digests of the documents it holds; absent means unknown."""
 
 
-def plan(wanted: tuple[Wanted, ...], published: Published) -> tuple[Action, ...]:
-    """Return what to send so that every wanted topic holds what it should."""
-    ordered = sorted(wanted, key=lambda each: (each.rank, each.topic))
+def plan(desired: tuple[Wanted, ...], published: Published) -> tuple[Action, ...]:
+    """Return the actions that give every topic its desired content."""
+    ordered = sorted(desired, key=lambda each: (each.rank, each.topic))
     return tuple(
         _action(each, published.get(each.topic, ()))
         for each in ordered
@@ -102,28 +102,28 @@ def plan(wanted: tuple[Wanted, ...], published: Published) -> tuple[Action, ...]
     )
 
 
-def _action(wanted: Wanted, given: tuple[str, ...]) -> Action:
-    if not wanted.digests:
-        return Clear(topic=wanted.topic)
+def _action(desired: Wanted, published: tuple[str, ...]) -> Action:
+    if not desired.digests:
+        return Clear(topic=desired.topic)
     return Publish(
-        topic=wanted.topic,
-        leaves=wanted.digests,
-        documents=wanted.documents,
-        ahead=tuple(each for each in wanted.ahead if each.digest not in given),
-        text=wanted.text,
+        topic=desired.topic,
+        leaves=desired.digests,
+        documents=desired.documents,
+        ahead=tuple(each for each in desired.ahead if each.digest not in published),
+        text=desired.text,
     )
 
 
-def _is_satisfied(wanted: Wanted, holds: tuple[str, ...] | None) -> bool:
-    if holds is None:
+def _is_satisfied(desired: Wanted, published: tuple[str, ...] | None) -> bool:
+    if published is None:
         return False
-    digests = wanted.digests
-    if holds == digests:
+    digests = desired.digests
+    if published == digests:
         return True
-    surplus = frozenset(holds) - frozenset(digests)
+    surplus = frozenset(published) - frozenset(digests)
     return (
-        frozenset(digests) <= frozenset(holds)
-        and surplus <= wanted.spare
-        and len(surplus) <= wanted.spare_max
-        and holds[-1:] == (digests or holds)[-1:]
+        frozenset(digests) <= frozenset(published)
+        and surplus <= desired.spare
+        and len(surplus) <= desired.spare_max
+        and published[-1:] == (digests or published)[-1:]
     )

@@ -1,7 +1,7 @@
-"""The versions of each deployment that are kept: to look back, to undo, to go back to.
+"""The revision history of each deployment, for `edgectl` and for rollbacks.
 
-As many as the database keeps (`edge.documents.kinds`), and the one that the newest
-names to go back to, however old it is.
+It keeps as many revisions as the database does (`edge.documents.kinds`), plus the
+latest revision's rollback target, however old that is.
 """
 
 from collections.abc import Iterable
@@ -10,12 +10,12 @@ from dataclasses import dataclass, field
 from edge.documents import Deployment, Tombstone, kinds
 
 KEPT = kinds.KINDS["deployment"].versions
-"""Versions of a deployment that are kept, its ends included."""
+"""Revisions kept per deployment, including tombstones."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Revision:
-    """One version: a deployment, or the end of one."""
+    """One signed revision: a deployment, or the tombstone that deleted it."""
 
     document: Deployment | Tombstone
     envelope: bytes = field(repr=False)
@@ -24,37 +24,37 @@ class Revision:
 
 @dataclass(slots=True)
 class Lineage:
-    """Deployment → version → what was signed; `put` is its only change."""
+    """Deployment → revision number → signed revision; only `put` modifies it."""
 
     kept: dict[str, dict[int, Revision]] = field(default_factory=dict)
 
     def put(self, document: Deployment | Tombstone, digest: str, data: bytes) -> None:
-        """Keep a version that was accepted; the oldest ones go."""
-        kept = self.kept.setdefault(document.name, {})
-        kept[document.version] = Revision(
+        """Add an accepted revision and drop the oldest ones."""
+        by_number = self.kept.setdefault(document.name, {})
+        by_number[document.version] = Revision(
             document=document, digest=digest, envelope=data
         )
-        spared = spared_by(document)
-        for version in [each for each in kept if each <= document.version - KEPT]:
-            if version != spared:
-                del kept[version]
+        pinned = spared_by(document)
+        for version in [each for each in by_number if each <= document.version - KEPT]:
+            if version != pinned:
+                del by_number[version]
 
     def deployment(self, name: str, version: int) -> Deployment | None:
-        """Return a version of a deployment, None where it is not kept or an end."""
-        found = self.kept.get(name, {}).get(version)
-        document = found.document if found else None
+        """Return a revision's deployment; None if it is dropped or a tombstone."""
+        revision = self.kept.get(name, {}).get(version)
+        document = revision.document if revision else None
         return document if isinstance(document, Deployment) else None
 
     def revision(self, name: str, version: int) -> Revision | None:
-        """Return a version as it was signed."""
+        """Return one signed revision, if it is kept."""
         return self.kept.get(name, {}).get(version)
 
     def revisions(self, name: str) -> Iterable[Revision]:
-        """Return all versions that are kept, oldest first."""
-        kept = self.kept.get(name, {})
-        return [kept[version] for version in sorted(kept)]
+        """Return a deployment's kept revisions, oldest first."""
+        by_number = self.kept.get(name, {})
+        return [by_number[version] for version in sorted(by_number)]
 
 
 def spared_by(document: object) -> int:
-    """Return the older version that has to stay because of a document, 0 for none."""
+    """Return the older revision that a document needs for rollback, or 0."""
     return document.fallback if isinstance(document, Deployment) else 0

@@ -84,7 +84,8 @@ def test_a_silent_device_that_neighbours_call_dead_is_dead() -> None:
     found = links(everyone, silent=("n1",))
     assert words_of(found) == ["dead", "heard", "heard", "heard"]
     assert (
-        found[NodeName("n1")].reason == "dead, say n2, n3 and n4 (silent on every path)"
+        found[NodeName("n1")].reason
+        == "dead according to n2, n3 and n4 (silent on every path)"
     )
 
 
@@ -92,14 +93,17 @@ def test_one_that_says_otherwise_is_enough_not_to_be_dead() -> None:
     """It is reached by somebody."""
     found = links({"n2": {"n1": "dead"}, "n3": {"n1": "dead"}}, silent=("n1",))
     assert found[NodeName("n1")].word == "cut from hub"
-    assert found[NodeName("n1")].reason == "alive, says n4; nothing of it arrives here"
+    assert (
+        found[NodeName("n1")].reason
+        == "alive according to n4, but it cannot reach the hub"
+    )
 
 
 def test_a_silent_device_with_signs_of_life_is_relayed() -> None:
     """Its neighbours pass them on."""
     found = links({}, silent=("n1",), beats={N1.id: FRESH})
     assert found[NodeName("n1")].word == "relayed"
-    assert found[NodeName("n1")].reason == "n2, n3 and n4 passed on its sign of life"
+    assert found[NodeName("n1")].reason == "n2, n3 and n4 forwarded its heartbeat"
 
 
 def test_signs_of_life_grow_old() -> None:
@@ -133,7 +137,7 @@ def test_a_device_the_others_cannot_reach_is_partitioned(state: str) -> None:
     found = links({**apart, "n1": dict.fromkeys(("n2", "n3", "n4"), state)})
     assert words_of(found) == ["partitioned", "heard", "heard", "heard"]
     assert found[NodeName("n1")].reason.startswith(
-        "n2, n3 and n4 cannot reach it, the hub can"
+        "n2, n3 and n4 cannot reach it, but the hub can"
     )
 
 
@@ -145,7 +149,7 @@ def test_a_device_without_power_is_dead_before_the_broker_gives_it_up() -> None:
     everyone = {name: {"n1": "dead"} for name in ("n2", "n3", "n4")}
     found = links(everyone, spoke_at=EARLIER)
     assert words_of(found) == ["dead", "heard", "heard", "heard"]
-    assert found[NodeName("n1")].reason.startswith("dead, say n2, n3 and n4")
+    assert found[NodeName("n1")].reason.startswith("dead according to n2, n3 and n4")
 
 
 def test_a_device_that_lost_the_others_too_is_alive_and_partitioned() -> None:
@@ -182,7 +186,9 @@ def test_one_alone_that_reaches_nobody_is_partitioned_though_none_says_so() -> N
     """A line that carries in one direction only."""
     found = links({"n1": dict.fromkeys(("n2", "n3", "n4"), "dead")})
     assert words_of(found) == ["partitioned", "heard", "heard", "heard"]
-    assert found[NodeName("n1")].reason == "it cannot reach n2, n3 and n4, the hub can"
+    assert (
+        found[NodeName("n1")].reason == "it cannot reach n2, n3 and n4, but the hub can"
+    )
 
 
 def test_of_equal_parts_none_is_the_site() -> None:
