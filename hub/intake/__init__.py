@@ -1,1 +1,1 @@
-"""Open this to change what comes in, and what is decided because of it."""
+"""Input processing: verifies documents and MQTT messages, then decides and commits."""

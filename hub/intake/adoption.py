@@ -1,16 +1,17 @@
-"""Who may adopt this hub, and with which chain of trust.
+"""Hub adoption: verifies the trust chain that binds a new hub to a fleet.
 
-A hub belongs to nobody until the first bundle of trust documents it accepts. It must
+A hub belongs to no fleet until it accepts its first bundle of trust documents. The
+bundle must
 
-- begin with a document whose root is the one given to ``edge-hub init --root``, or come
-  with the one-time code that ``edge-hub init`` printed;
-- be a chain: each version signed as `edge.trust` asks;
-- end with a document that names this hub's own key and carries this hub's CA.
+- start with a document whose root was given to ``edge-hub init --root``, or come with
+  the one-time code that ``edge-hub init`` printed;
+- be a valid chain, with each version signed as `edge.trust` requires;
+- end with a document that names this hub's key and carries this hub's CA.
 
-Whoever may adopt it may also bring the keys of a hub that was lost: then the documents
-name those, and this hub becomes that one (`hub.keys.identity.replace`).
+The adopting operator may also send the keys of a lost hub. The documents then name
+those keys, and this hub replaces that one (`hub.keys.identity`).
 
-The code is gone once used. What is refused changes nothing.
+The code works only once. A rejected bundle changes nothing.
 """
 
 import hmac
@@ -26,13 +27,13 @@ from edge.trust.ledger import fingerprint
 from hub.store.state import ANCHOR, FLEET
 
 ROOT, CODE = "root", "code"
-"""Keys of the database's own values, written by ``edge-hub init``."""
+"""Keys in the meta table, written by ``edge-hub init``."""
 KEYS, CA = "restored keys", "restored ca"
-"""Keys of the lost hub that this one becomes at its next start, and then forgets."""
+"""Keys in the meta table that hold a lost hub's keys and CA until the next start."""
 
 
 class Offer(Struct, frozen=True, kw_only=True):
-    """What an operator sends to a hub that belongs to nobody."""
+    """An operator's request to adopt a hub that has no fleet yet."""
 
     envelopes: Sequence[bytes]
     code: str
@@ -40,16 +41,16 @@ class Offer(Struct, frozen=True, kw_only=True):
 
 
 class Hub(Struct, frozen=True, kw_only=True):
-    """What this hub is: its key, its CA, and what ``init`` wrote down."""
+    """The hub being adopted: its key, its CA and the values that ``init`` stored."""
 
     key: str
     ca: str
-    """PEM; "" for that of the lost hub, which only the trust document knows."""
+    """PEM; "" when replacing a lost hub, whose CA only the trust document has."""
     meta: Mapping[str, str]
 
 
 class Adopted(Struct, frozen=True, kw_only=True):
-    """The chain that counts from now on, and the values to keep with it."""
+    """A successful adoption: the new trust ledger and its verified chain."""
 
     ledger: Ledger
     chain: tuple[Accepted, ...]
@@ -61,17 +62,17 @@ class Adopted(Struct, frozen=True, kw_only=True):
 
     @property
     def meta(self) -> dict[str, str]:
-        """Return what the database keeps; the code is used up."""
+        """Return the values for the meta table, which erase the one-time code."""
         return {FLEET: self.ledger.fleet, ANCHOR: self.ledger.anchor, CODE: ""}
 
 
 def adopt(offer: Offer, hub: Hub) -> Adopted | Refused:
-    """Return the beginning of the hub's life in a fleet, or why not."""
-    first = _first(offer.envelopes)
+    """Verify an adoption request; return the result or the reason for refusing it."""
+    first = _parse_first(offer.envelopes)
     if isinstance(first, Refused):
         return first
     anchor = fingerprint(first.root)
-    refused = _stranger(anchor, offer.code, hub.meta)
+    refused = _check_authorised(anchor, offer.code, hub.meta)
     if refused is not None:
         return refused
     ledger = Ledger(fleet=first.fleet, anchor=anchor, counts_uses=True)
@@ -81,14 +82,14 @@ def adopt(offer: Offer, hub: Hub) -> Adopted | Refused:
         if isinstance(verdict, Refused):
             return verdict
         if not isinstance(verdict, Accepted) or not isinstance(verdict.document, Trust):
-            return _refused("a hub is adopted by trust documents alone")
+            return _refused("the bundle may contain only trust documents")
         ledger.record(verdict)
         chain.append(verdict)
-    return _names_us(ledger, hub) or Adopted(ledger=ledger, chain=tuple(chain))
+    return _check_names_hub(ledger, hub) or Adopted(ledger=ledger, chain=tuple(chain))
 
 
-def _first(envelopes: Sequence[bytes]) -> Trust | Refused:
-    """Return the first document before anything is believed of it."""
+def _parse_first(envelopes: Sequence[bytes]) -> Trust | Refused:
+    """Parse the first document, without verifying it yet."""
     if not envelopes:
         return Refused(reason="malformed", problem="the bundle is empty")
     try:
@@ -101,18 +102,22 @@ def _first(envelopes: Sequence[bytes]) -> Trust | Refused:
     return _refused("nobody has adopted this hub yet; run `edgectl hub adopt` first")
 
 
-def _stranger(anchor: str, code: str, meta: Mapping[str, str]) -> Refused | None:
+def _check_authorised(
+    anchor: str, code: str, meta: Mapping[str, str]
+) -> Refused | None:
     if meta.get(ROOT):
         if anchor == meta[ROOT]:
             return None
-        return _refused(f"its root is {anchor}, this hub waits for {meta[ROOT]}")
-    kept = meta.get(CODE, "")
-    if kept and hmac.compare_digest(kept.encode(), code.encode()):
+        return _refused(
+            f"the fleet's root is {anchor}, but this hub expects {meta[ROOT]}"
+        )
+    expected = meta.get(CODE, "")
+    if expected and hmac.compare_digest(expected.encode(), code.encode()):
         return None
     return _refused("the one-time code is wrong; `edge-hub status` shows it")
 
 
-def _names_us(ledger: Ledger, hub: Hub) -> Refused | None:
+def _check_names_hub(ledger: Ledger, hub: Hub) -> Refused | None:
     trust = ledger.trust
     if trust is None or all(each.key != hub.key for each in trust.hubs):
         return _refused(f"its newest trust document does not name this hub, {hub.key}")
@@ -122,5 +127,5 @@ def _names_us(ledger: Ledger, hub: Hub) -> Refused | None:
 
 
 def _refused(problem: str) -> Refused:
-    sentence = f"cannot adopt this hub: {problem}"
-    return Refused(reason="not-authorised", problem=sentence, kind="trust")
+    message = f"cannot adopt this hub: {problem}"
+    return Refused(reason="not-authorised", problem=message, kind="trust")

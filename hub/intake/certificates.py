@@ -1,8 +1,8 @@
-"""Certificates for whoever a bundle lets in, or lets stay.
+"""Issues the client certificates that the documents in a bundle call for.
 
-Policy is in `hub.keys.enrolment`, the signature in `hub.keys.authority`. A member or
-certificate request that is known already is answered with what was issued for it, so a
-device that lost the answer asks again.
+`hub.keys.enrolment` has the policy and `hub.keys.authority` signs. A member document or
+certificate request that is already known gets the same certificate again, so a device
+that lost the response can retry.
 """
 
 from msgspec import Struct
@@ -19,56 +19,58 @@ from hub.store.state import State
 
 
 class Office(Struct, frozen=True, kw_only=True):
-    """Who issues, and for how many seconds."""
+    """Issues client certificates with the hub's CA; ``lifetime`` is in seconds."""
 
     identity: Identity
     life: float
 
     def certify(
-        self, state: State, taken: Taken, now: float
+        self, state: State, bundle: Taken, now: float
     ) -> tuple[tuple[Result, ...], tuple[Issued, ...]]:
-        """Return a result for each verdict, and certificates that were made for it.
+        """Return an API result for each verdict, and the newly issued certificates.
 
-        New ones are in ``state`` from now on; the caller commits them.
+        New certificates are added to ``state``; the caller must commit them.
         """
         results: list[Result] = []
-        made: list[Issued] = []
-        for verdict in taken.verdicts:
-            wants = _wants(verdict)
+        new: list[Issued] = []
+        for verdict in bundle.verdicts:
+            request = _requested_certificate(verdict)
             certificate = b""
-            if wants is not None:
-                held = state.issued.setdefault(wants.subject, [])
-                found = enrolment.reusable(held, wants.key, now)
-                if found is None:
-                    found = self._issue(wants, now)
-                    held.append(found)
-                    made.append(found)
-                certificate = found.pem
+            if request is not None:
+                existing = state.issued.setdefault(request.subject, [])
+                issued = enrolment.reusable(existing, request.key, now)
+                if issued is None:
+                    issued = self._issue(request, now)
+                    existing.append(issued)
+                    new.append(issued)
+                certificate = issued.pem
             results.append(submitted.result(verdict, certificate))
-        return tuple(results), tuple(made)
+        return tuple(results), tuple(new)
 
-    def _issue(self, wants: Certified, now: float) -> Issued:
-        return identity.issue(self.identity, wants.subject, wants.key, now, self.life)
+    def _issue(self, request: Certified, now: float) -> Issued:
+        return identity.issue(
+            self.identity, request.subject, request.key, now, self.life
+        )
 
 
 def bearer(certificate: str, state: State) -> Certified | None:
-    """Return whom a certificate (DER, base64url) names, if a CA of this fleet made it.
+    """Return the subject of a certificate (DER, base64url) issued by a fleet CA.
 
-    Of any CA that root named: the hub before this one may have had another.
+    Any CA in the trust history counts, because an earlier hub may have had another.
     """
     try:
-        shown = sealing.from_text(certificate)
+        der = sealing.from_text(certificate)
     except ValueError:
         return None
     cas = {hubkeys.certificate(each.ca).encode() for each in state.shelf.trusted()}
-    found = authority.bearer(shown, sorted(each for each in cas if each.strip()))
-    if found is None:
+    owner = authority.bearer(der, sorted(each for each in cas if each.strip()))
+    if owner is None:
         return None
-    name, key = found
+    name, key = owner
     return Certified(subject=name, key=sealing.to_text(key))
 
 
-def _wants(verdict: Accepted | Known | Refused) -> Certified | None:
+def _requested_certificate(verdict: Accepted | Known | Refused) -> Certified | None:
     if isinstance(verdict, Refused):
         return None
     return submitted.certified(verdict.document)

@@ -1,8 +1,9 @@
-"""Decide who runs what, from everything known: the hub's one decision.
+"""The hub's scheduling decision: which device runs which replica.
 
-Fold the fleet, scale, place, step rollouts, plan assignments, sign them. The same state
-gives the same answer; deciding twice in a row gives an empty one. Nothing is decided
-for a fleet whose root does not name this hub, and nothing that no operator signed.
+It computes device status, autoscales, places replicas, advances rollouts, and plans the
+assignments to sign. The same state gives the same result, and a second decision in a
+row is empty. Nothing is decided unless the trust document names this hub, and only
+deployments signed by an operator are scheduled.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
@@ -30,39 +31,39 @@ from hub.scaling.scales import ScaleInput, Scales
 from hub.store.state import State
 
 TURNS_MAX = 2
-"""Looks at all rollouts in one decision: what turned at the first one stays so."""
+"""Passes over all rollouts per decision; a verdict from the first pass is final."""
 
 
 class Decision(Struct, frozen=True, kw_only=True):
-    """Where everything goes, and what has to be signed because of it."""
+    """The placement of all replicas, and the documents to sign for it."""
 
     placement: Placement
     plan: Plan = field(default_factory=Plan)
     succession: Succession = field(default_factory=Succession)
     deployments: Mapping[str, Deployment] = field(default_factory=dict)
-    """What was placed: of one that went back, the version before."""
+    """The deployments as placed; after a rollback, the previous revision."""
     courses: Mapping[str, Course] = field(default_factory=dict)
-    """By deployment, those under a rollout."""
+    """The state of each rollout, by deployment."""
     rollouts: Mapping[str, KeptRollout] = field(default_factory=dict)
-    """What has to be remembered anew of them."""
+    """The rollout records that changed and must be stored."""
     evidence: Mapping[str, Evidence] = field(default_factory=dict)
-    """The reports that each of them sends on."""
+    """The health reports that each rollout forwards to devices."""
     new_evidence: Mapping[str, Evidence] = field(default_factory=dict)
-    """Those that were chosen otherwise than before."""
+    """The evidence that changed and must be stored."""
     scales: Scales = field(default_factory=dict)
-    """Workloads whose number follows their load."""
+    """The autoscaled workloads."""
     former_slots: Mapping[NodeName, Sequence[Slot]] = field(default_factory=dict)
     left_behind: Sequence[LeftBehind] = ()
-    """These two are as in `hub.store.state.FleetView`."""
+    """This and ``former_slots`` are as in `hub.store.state.FleetView`."""
 
     @property
     def documents(self) -> tuple[Document, ...]:
-        """Return what is to be signed, in order."""
+        """Return the documents to sign, in order."""
         return (*self.plan.assignments, *self.succession.plans)
 
 
 class Signed(Struct, frozen=True, kw_only=True):
-    """A document of the hub's own."""
+    """A document that the hub signed, with its digest and envelope."""
 
     document: Document
     digest: str
@@ -70,56 +71,60 @@ class Signed(Struct, frozen=True, kw_only=True):
 
 
 def decide(state: State, now: float) -> Decision:
-    """Return what should change; ``now`` in seconds since the epoch."""
+    """Decide what should change; ``now`` is in seconds since the epoch."""
     trust = state.ledger.trust
     if trust is None or not state.is_adopted:
         deployments = state.ledger.deployments
         return Decision(placement=Placement(places={}), deployments=deployments)
-    scene = _look(state, now)
-    staged = state.staged
-    held, courses = state.rollouts, {}
-    ground = under_way.ground(state.ledger.deployments, staged, held)
-    placed, known, desired = _placed(state, scene, ground, now)
+    snapshot = _snapshot(state, now)
+    specs = state.staged
+    memories, states = state.rollouts, {}
+    targets = under_way.ground(state.ledger.deployments, specs, memories)
+    scheduled, inputs, desired = _schedule(state, snapshot, targets, now)
     known_at = devices.known_at(state.ledger, state.signals)
-    for _ in range(TURNS_MAX if staged else 0):
-        seen = units.scene(known, known_at)
-        courses = under_way.step(staged, held, seen, desired.places, now)
-        held, before = under_way.memories(courses), ground
-        ground = under_way.ground(state.ledger.deployments, staged, held)
-        if ground == before:
+    for _ in range(TURNS_MAX if specs else 0):
+        fleet = units.scene(inputs, known_at)
+        states = under_way.step(specs, memories, fleet, desired.places, now)
+        memories, before = under_way.memories(states), targets
+        targets = under_way.ground(state.ledger.deployments, specs, memories)
+        if targets == before:
             break
-        # One is done, or goes back: that is another thing to place.
-        placed, known, desired = _placed(state, scene, ground, now)
-    desired = replace(desired, versions=under_way.versions(courses.values()))
-    plan = assignments.plan(desired, known)
-    evidence = health_reports.gather(replace(state.proofs, courses=courses))
-    scaled, placed = scales.settled(scene.scales, _explained(placed, state, plan))
-    former, left = _stored_data(state, scene, ground, plan)
+        # A rollout finished or began to roll back, which changes what must be placed.
+        scheduled, inputs, desired = _schedule(state, snapshot, targets, now)
+    desired = replace(desired, versions=under_way.versions(states.values()))
+    plan = assignments.plan(desired, inputs)
+    evidence = health_reports.gather(replace(state.proofs, courses=states))
+    scaled, scheduled = scales.settled(
+        snapshot.scales, _with_pending_reasons(scheduled, state, plan)
+    )
+    former, left = _stored_data(state, snapshot, targets, plan)
     return Decision(
-        placement=placed,
+        placement=scheduled,
         former_slots=former,
         left_behind=left,
         scales=scaled,
         plan=plan,
-        succession=site_plans.plan(_outlook(state, scene.standings, ground, plan), now),
-        deployments=ground.deployments,
-        courses=courses,
+        succession=site_plans.plan(
+            _site_plan_input(state, snapshot.standings, targets, plan), now
+        ),
+        deployments=targets.deployments,
+        courses=states,
         rollouts={
-            name: kept
-            for name, kept in held.items()
-            if courses and kept != state.rollouts.get(name)
+            name: record
+            for name, record in memories.items()
+            if states and record != state.rollouts.get(name)
         },
         evidence=evidence,
         new_evidence={
-            name: found
-            for name, found in evidence.items()
-            if found != state.evidence.get(name)
+            name: chosen
+            for name, chosen in evidence.items()
+            if chosen != state.evidence.get(name)
         },
     )
 
 
 def sign(document: Document, key: SigningKey) -> Signed:
-    """Return a document of the hub's own, signed."""
+    """Sign one of the hub's own documents."""
     data = documents.sign(document, key)
     kind = documents.type_of(document)
     digest = envelope.digest(kind, documents.encode(document))
@@ -127,17 +132,20 @@ def sign(document: Document, key: SigningKey) -> Signed:
 
 
 def apply(state: State, decision: Decision, signed: Iterable[Signed]) -> None:
-    """Remember a decision and the documents it led to."""
-    for each in signed:
-        state.take_own(each.document, each.digest, each.envelope)
+    """Apply a decision and its signed documents to the in-memory state."""
+    for item in signed:
+        state.take_own(item.document, item.digest, item.envelope)
     state.planned_at.update(decision.succession.signed_at)
     state.holdings.update(decision.plan.holdings)
     state.placed = dict(decision.deployments)
     state.rollouts.update(decision.rollouts)
     state.courses = decision.courses
     state.evidence = dict(decision.evidence)
-    wakes = (under_way.wake_at(decision.courses.values()), decision.succession.wake_at)
-    state.decides_at = min((at for at in wakes if at is not None), default=None)
+    wake_times = (
+        under_way.wake_at(decision.courses.values()),
+        decision.succession.wake_at,
+    )
+    state.decides_at = min((at for at in wake_times if at is not None), default=None)
     state.scales = decision.scales
     state.placement = decision.placement
     state.former_slots = decision.former_slots
@@ -146,7 +154,7 @@ def apply(state: State, decision: Decision, signed: Iterable[Signed]) -> None:
 
 
 def next_beacon(ledger: Ledger, now: float, term: int = 1) -> Beacon:
-    """Return the hub's word that what it published is fresh."""
+    """Return the next hub beacon, which proves that the published state is fresh."""
     head = ledger.head("beacon")
     return Beacon(
         fleet=ledger.fleet,
@@ -157,8 +165,8 @@ def next_beacon(ledger: Ledger, now: float, term: int = 1) -> Beacon:
     )
 
 
-class _Scene(Struct, frozen=True, kw_only=True):
-    """The fleet as it is, before anything is decided."""
+class _FleetSnapshot(Struct, frozen=True, kw_only=True):
+    """The state of the fleet at the start of a decision."""
 
     standings: Mapping[NodeName, devices.Standing]
     reports: Iterable[Report]
@@ -168,15 +176,15 @@ class _Scene(Struct, frozen=True, kw_only=True):
     sizes: sizes.Sizes
 
 
-def _look(state: State, now: float) -> _Scene:
+def _snapshot(state: State, now: float) -> _FleetSnapshot:
     reports = [each.report for each in state.heard.values()]
     taken = takeovers.learn(state.ledger, state.holdings, reports, state.ground)
     last = state.assignments.values()
-    standings = devices.fold(state.ledger, state.signals, now)
+    statuses = devices.fold(state.ledger, state.signals, now)
     holders = assignments.holders(last, state.holdings, taken)
-    known = ScaleInput(
+    inputs = ScaleInput(
         deployments=state.ground.deployments,
-        standings=standings,
+        standings=statuses,
         assignments=state.assignments,
         rolling=frozenset(
             n
@@ -184,9 +192,9 @@ def _look(state: State, now: float) -> _Scene:
             if each.stage.memory.phase not in under_way.FINAL
         ),
     )
-    scaled = scales.step(known, state.scales, now)
-    return _Scene(
-        standings=standings,
+    scaled = scales.step(inputs, state.scales, now)
+    return _FleetSnapshot(
+        standings=statuses,
         scales=scaled,
         sizes=sizes.of(each for each in holders if "@" not in each)
         | {name: each.wanted for name, each in scaled.items()},
@@ -196,97 +204,101 @@ def _look(state: State, now: float) -> _Scene:
     )
 
 
-def _placed(
-    state: State, scene: _Scene, ground: Ground, now: float
+def _schedule(
+    state: State, snapshot: _FleetSnapshot, targets: Ground, now: float
 ) -> tuple[Placement, SoFar, Desired]:
-    """Return where everything would go, and what that is decided from."""
-    ledger, ground = state.ledger, ground.sized(scene.sizes)
-    placed = _place(state, scene, ground)
-    known = SoFar(
+    """Place all replicas; return the placement and the inputs for assignments."""
+    ledger, targets = state.ledger, targets.sized(snapshot.sizes)
+    scheduled = _place(state, snapshot, targets)
+    inputs = SoFar(
         fleet=ledger.fleet,
-        standings=scene.standings,
+        standings=snapshot.standings,
         last=state.assignments,
         holdings=state.holdings,
         floors=state.floors,
-        taken=scene.taken,
-        reported=takeovers.highest(scene.reports),
+        taken=snapshot.taken,
+        reported=takeovers.highest(snapshot.reports),
         plans=ledger.plans,
         voters=ledger.voters,
-        left=drains.left(_drained(state, scene, ground), now),
+        left=drains.left(_drain_input(state, snapshot, targets), now),
     )
     desired = Desired(
-        deployments=ground.deployments,
-        places=placed.places,
+        deployments=targets.deployments,
+        places=scheduled.places,
         generation=ledger.trust.generation if ledger.trust else 1,
         term=state.term,
         outranked=state.outranked,
-        staged=ground.staged,
-        before=ground.before,
+        staged=targets.staged,
+        before=targets.before,
     )
-    if not ground.staged:
-        return placed, known, desired
-    settled = assignments.settle(desired, known)
-    return placed, known, replace(desired, places=settled)
+    if not targets.staged:
+        return scheduled, inputs, desired
+    settled = assignments.settle(desired, inputs)
+    return scheduled, inputs, replace(desired, places=settled)
 
 
-def _place(state: State, scene: _Scene, ground: Ground) -> Placement:
+def _place(state: State, snapshot: _FleetSnapshot, targets: Ground) -> Placement:
     sealed = devices.sealed(state.ledger)
-    before = (sizes.fixed(each, scene.sizes) for each in state.placed.values())
-    current = placement.held(before, scene.holders)
+    before = (sizes.fixed(each, snapshot.sizes) for each in state.placed.values())
+    current = placement.held(before, snapshot.holders)
     former = assignments.former_slots(state.holdings, current)
     views = [
         devices.view(each, sealed.get(each.device, frozenset()), former.get(name, ()))
-        for name, each in scene.standings.items()
+        for name, each in snapshot.standings.items()
         if not each.is_revoked
     ]
-    return placement.assign(ground.deployments.values(), views, current)
+    return placement.assign(targets.deployments.values(), views, current)
 
 
 def _stored_data(
-    state: State, scene: _Scene, ground: Ground, plan: Plan
+    state: State, snapshot: _FleetSnapshot, targets: Ground, plan: Plan
 ) -> tuple[Mapping[NodeName, Sequence[Slot]], Sequence[LeftBehind]]:
-    """Return former slots and left-behind volumes, once ``plan`` is signed."""
+    """Return former slots and left-behind volumes, as after ``plan`` is signed."""
     holdings = {**state.holdings, **plan.holdings}
-    places = scene.holders
+    places = snapshot.holders
     if plan.assignments:
-        places = assignments.holders(_after(state, plan).values(), holdings)
+        places = assignments.holders(_assignments_after(state, plan).values(), holdings)
     former = assignments.former_slots(holdings, places)
     views = (
         devices.view(each, frozenset(), former.get(name, ()))
-        for name, each in scene.standings.items()
+        for name, each in snapshot.standings.items()
         if each.volumes and not each.is_revoked
     )
-    return former, left_behind.find(ground.deployments, views, places)
+    return former, left_behind.find(targets.deployments, views, places)
 
 
-def _drained(state: State, scene: _Scene, ground: Ground) -> drains.DrainInput:
+def _drain_input(
+    state: State, snapshot: _FleetSnapshot, targets: Ground
+) -> drains.DrainInput:
     ledger = state.ledger
     return drains.DrainInput(
-        standings=scene.standings,
-        deployments=ground.deployments,
-        holders=scene.holders,
+        standings=snapshot.standings,
+        deployments=targets.deployments,
+        holders=snapshot.holders,
         sealed=devices.sealed(ledger),
         plans=ledger.plans,
         drained_at={device: each.issued_at for device, each in ledger.nodes.items()},
     )
 
 
-def _outlook(
+def _site_plan_input(
     state: State,
-    standings: Mapping[NodeName, devices.Standing],
-    ground: Ground,
+    statuses: Mapping[NodeName, devices.Standing],
+    targets: Ground,
     plan: Plan,
 ) -> site_plans.PlanInput:
-    """Return what plans are made from, once ``plan`` is signed."""
+    """Return the input for the site plans, as after ``plan`` is signed."""
     ledger = state.ledger
     return site_plans.PlanInput(
         fleet=ledger.fleet,
         generation=ledger.trust.generation if ledger.trust else 1,
-        standings=standings,
-        ground=ground,
-        assignments=_after(state, plan),
+        standings=statuses,
+        ground=targets,
+        assignments=_assignments_after(state, plan),
         sealed=devices.sealed(ledger),
-        versions={device: _versions(ledger, device) for device in ledger.members},
+        versions={
+            device: _document_versions(ledger, device) for device in ledger.members
+        },
         last=ledger.plans,
         floors=state.floors,
         signed_at=state.planned_at,
@@ -296,38 +308,43 @@ def _outlook(
     )
 
 
-def _versions(ledger: Ledger, device: str) -> tuple[int, int]:
+def _document_versions(ledger: Ledger, device: str) -> tuple[int, int]:
     node = ledger.nodes.get(device)
     return ledger.members[device].member.version, node.version if node else 0
 
 
-def _after(state: State, plan: Plan) -> dict[str, Assignment]:
-    """Return what each device is assigned once ``plan`` is signed, by its id."""
+def _assignments_after(state: State, plan: Plan) -> dict[str, Assignment]:
+    """Return each device's assignment after ``plan`` is signed, by device id."""
     return dict(state.assignments) | {each.device: each for each in plan.assignments}
 
 
-def _explained(placed: Placement, state: State, plan: Plan) -> Placement:
-    """Return the placement without complaints about slots that do have a node.
+def _with_pending_reasons(scheduled: Placement, state: State, plan: Plan) -> Placement:
+    """Return the placement, listing as unplaced only slots that have no device.
 
-    What stays although no filter lets it stay (`hub.placement.moves`) is not without a
-    place. A revoked device keeps its last assignment, and that is a place no more.
+    A replica that stays although no filter allows it (`hub.placement.moves`) is placed.
+    A revoked device keeps its last assignment, but that does not count as placed.
     """
     has_place = {
         place.slot
-        for each in _after(state, plan).values()
+        for each in _assignments_after(state, plan).values()
         if not state.ledger.is_revoked(each.device)
         for place in each.replicas
     }
     return Placement(
-        places=placed.places,
-        unplaced=tuple(each for each in placed.unplaced if each.slot not in has_place),
-        unmatched=placed.unmatched,
+        places=scheduled.places,
+        unplaced=tuple(
+            each for each in scheduled.unplaced if each.slot not in has_place
+        ),
+        unmatched=scheduled.unmatched,
         waiting=tuple(
             placement.Unplaced(slot=slot, reasons={node: why})
-            for slot, (node, why) in {**plan.waiting, **_turns(plan)}.items()
+            for slot, (node, why) in {
+                **plan.waiting,
+                **_waiting_for_rollout(plan),
+            }.items()
         ),
     )
 
 
-def _turns(plan: Plan) -> dict[Slot, tuple[NodeName, str]]:
+def _waiting_for_rollout(plan: Plan) -> dict[Slot, tuple[NodeName, str]]:
     return {slot: (node, "waits for its turn") for slot, node in plan.later.items()}

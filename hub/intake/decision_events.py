@@ -1,4 +1,4 @@
-"""What is told of documents and decisions of the hub: who, what, where, and why."""
+"""Builds the events for accepted documents and scheduling decisions."""
 
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import islice
@@ -21,13 +21,13 @@ from hub.scaling import scales
 from hub.store.state import State
 
 NAMED_MAX = 10
-"""Nodes or slots named in one event."""
+"""Devices or slots listed in one event."""
 PLACED_MAX = 100
-"""Replicas told of in one decision: a thousand new devices push out nothing else."""
+"""Limit per decision, so that a thousand new devices do not push out other events."""
 
 
 class News(Struct, frozen=True, kw_only=True):
-    """An event that waits to be told."""
+    """An event to emit once its decision is committed."""
 
     kind: str
     subject: str
@@ -35,28 +35,28 @@ class News(Struct, frozen=True, kw_only=True):
     parts: Parts = field(default_factory=Parts)
 
 
-def of(state: State, made: Decision) -> list[News]:
-    """Return what a decision changes; ``state`` is from before it."""
-    found = ways(state.ledger, made.succession.plans)
+def of(state: State, decision: Decision) -> list[News]:
+    """Return the events for a decision; ``state`` is the state before it."""
+    routes = ways(state.ledger, decision.succession.plans)
     return [
-        *_places(state, made),
-        *islice(_data_left_behind(state, made), PLACED_MAX),
-        *_rollouts(state, made),
-        *_site_news(made),
-        *found,
+        *_placement_events(state, decision),
+        *islice(_data_left_behind(state, decision), PLACED_MAX),
+        *_rollout_events(state, decision),
+        *_site_plan_problems(decision),
+        *routes,
     ]
 
 
-def scaled(state: State, made: Decision, now: float) -> Iterator[News]:
-    """Yield why replicas come and go with their load."""
-    for name, text in scales.news(state.scales, made.scales, now):
+def scaled(state: State, decision: Decision, now: float) -> Iterator[News]:
+    """Yield an event for each workload that the autoscaler resizes."""
+    for name, text in scales.news(state.scales, decision.scales, now):
         parts = Parts(deployment=name.partition("/")[0])
         yield News(kind="scaled", subject=name, text=text, parts=parts)
 
 
-def accepted(ledger: Ledger, taken: Iterable[Document]) -> Iterator[News]:
-    """Yield the documents that count now, with whoever signed them."""
-    for document in taken:
+def accepted(ledger: Ledger, accepted: Iterable[Document]) -> Iterator[News]:
+    """Yield an event for each accepted document, naming the operators who signed it."""
+    for document in accepted:
         kind = documents.kind_of(type(document))
         version = ".".join(str(number) for number in document.counter)
         parts = Parts()
@@ -72,51 +72,57 @@ def accepted(ledger: Ledger, taken: Iterable[Document]) -> Iterator[News]:
         yield News(kind="accepted", subject=document.stream, text=text, parts=parts)
 
 
-def signed(own: Sequence[Document]) -> Iterator[News]:
-    """Yield whom the hub gave other orders."""
-    nodes = [each.node for each in own if isinstance(each, Assignment)]
-    sites = [each.site for each in own if isinstance(each, Plan)]
+def signed(signed: Sequence[Document]) -> Iterator[News]:
+    """Yield events for the assignments and site plans that the hub signed."""
+    nodes = [each.node for each in signed if isinstance(each, Assignment)]
+    sites = [each.site for each in signed if isinstance(each, Plan)]
     if nodes:
         parts = Parts(node=nodes[0]) if len(nodes) == 1 else Parts()
-        who, text = few(nodes, NAMED_MAX), "signed a new assignment"
-        yield News(kind="assigned", subject=who, text=text, parts=parts)
+        subject, text = few(nodes, NAMED_MAX), "signed a new assignment"
+        yield News(kind="assigned", subject=subject, text=text, parts=parts)
     if sites:
         parts = Parts(site=sites[0]) if len(sites) == 1 else Parts()
-        who, text = few(sites, NAMED_MAX), "signed what the site needs alone"
-        yield News(kind="planned", subject=who, text=text, parts=parts)
+        subject, text = few(sites, NAMED_MAX), "signed the site's failover plan"
+        yield News(kind="planned", subject=subject, text=text, parts=parts)
 
 
-def _places(state: State, made: Decision) -> Iterator[News]:
-    before = {each.slot for each in state.placement.unplaced}
-    new = (each for each in made.placement.unplaced if each.slot not in before)
-    for each in islice(new, NAMED_MAX):
-        yield News(kind="unplaced", subject=each.slot, text=explain(each))
-    found = changes.of(state.ledger, state.assignments, made.deployments, made.plan)
-    for change in islice(found, PLACED_MAX):
-        yield _placed(state.ledger, change)
-    for slot, held in made.plan.learned.items():
+def _placement_events(state: State, decision: Decision) -> Iterator[News]:
+    before = {unplaced.slot for unplaced in state.placement.unplaced}
+    new = (
+        unplaced
+        for unplaced in decision.placement.unplaced
+        if unplaced.slot not in before
+    )
+    for unplaced in islice(new, NAMED_MAX):
+        yield News(kind="unplaced", subject=unplaced.slot, text=explain(unplaced))
+    moved = changes.of(
+        state.ledger, state.assignments, decision.deployments, decision.plan
+    )
+    for change in islice(moved, PLACED_MAX):
+        yield _placed_event(state.ledger, change)
+    for slot, owner in decision.plan.learned.items():
         yield News(
             kind="takeover",
             subject=slot,
-            text=f"{held.node} holds it in term {held.term}",
-            parts=Parts(node=held.node, term=held.term),
+            text=f"taken over by {owner.node} in term {owner.term}",
+            parts=Parts(node=owner.node, term=owner.term),
         )
 
 
-def _data_left_behind(state: State, made: Decision) -> Iterator[News]:
-    """Yield the replicas that this decision parts from their data."""
+def _data_left_behind(state: State, decision: Decision) -> Iterator[News]:
+    """Yield an event for each replica that moves away from its data."""
     moved = {
         slot: (state.holdings[slot].node, holding.node)
-        for slot, holding in made.plan.holdings.items()
+        for slot, holding in decision.plan.holdings.items()
         if slot in state.holdings and state.holdings[slot].node != holding.node
     }
     for slot, (old, new) in moved.items():
-        asked = moves.workload_of(made.deployments, slot)
-        heard = state.heard.get(state.ledger.names.get(old, ""))
-        if asked is None or heard is None:
+        spec = moves.workload_of(decision.deployments, slot)
+        latest = state.heard.get(state.ledger.names.get(old, ""))
+        if spec is None or latest is None:
             continue
-        node = NodeView(name=old, site=SiteName(""), volumes=heard.report.volumes)
-        if data := volumes.data_on(node, slot, asked[1]):
+        node = NodeView(name=old, site=SiteName(""), volumes=latest.report.volumes)
+        if data := volumes.data_on(node, slot, spec[1]):
             yield News(
                 kind="data-left-behind",
                 subject=slot,
@@ -125,7 +131,7 @@ def _data_left_behind(state: State, made: Decision) -> Iterator[News]:
             )
 
 
-def _placed(ledger: Ledger, change: Change) -> News:
+def _placed_event(ledger: Ledger, change: Change) -> News:
     place = change.place
     parts = Parts(
         node=change.node,
@@ -135,47 +141,51 @@ def _placed(ledger: Ledger, change: Change) -> News:
         term=place.term,
         cause=f"deployment/{place.deployment} {place.version}",
     )
-    text = f"goes to {change.node}: {change.rule}"
+    text = f"scheduled on {change.node}: {change.rule}"
     return News(kind="placed", subject=place.slot, text=text, parts=parts)
 
 
-def _rollouts(state: State, made: Decision) -> Iterator[News]:
-    steps = events.of(state.rollouts, made.courses)
-    lacking = events.stranded(state.evidence, made.evidence, made.courses)
-    for name, text in (*steps, *lacking):
-        version = made.courses[name].fleet.version
+def _rollout_events(state: State, decision: Decision) -> Iterator[News]:
+    steps = events.of(state.rollouts, decision.courses)
+    blocked = events.stranded(state.evidence, decision.evidence, decision.courses)
+    for name, text in (*steps, *blocked):
+        version = decision.courses[name].fleet.version
         parts = Parts(deployment=name, version=version)
         yield News(kind="rollout", subject=name, text=text, parts=parts)
 
 
 def ways(ledger: Ledger, plans: Iterable[Plan]) -> Iterator[News]:
-    """Yield how sites reach each other from now on; each two of them once."""
+    """Yield an event for each pair of sites whose gateways change."""
     for plan in plans:
         last = ledger.plans.get(plan.site)
-        before = _ends(ledger, last.doors if last else ())
-        now = _ends(ledger, plan.doors)
+        before = _gateway_names(ledger, last.doors if last else ())
+        now = _gateway_names(ledger, plan.doors)
         for site in sorted(before.keys() | now.keys()):
             if plan.site > site or before.get(site) == now.get(site):
                 continue
-            own, far = now.get(site, ("", ""))
-            text = f"reaches site {site} from {own}, which meets {far} at the relay"
-            if not own:
-                text = f"reaches site {site} no more"
-            parts = Parts(site=plan.site, node=own, peer=far)
+            local, remote = now.get(site, ("", ""))
+            text = (
+                f"linked to site {site} via the relay (gateways {local} and {remote})"
+            )
+            if not local:
+                text = f"no longer linked to site {site}"
+            parts = Parts(site=plan.site, node=local, peer=remote)
             yield News(kind="path", subject=plan.site, text=text, parts=parts)
 
 
-def _ends(ledger: Ledger, doors: Iterable[Door]) -> dict[str, tuple[str, str]]:
-    """Return site → names of the devices of both ends."""
+def _gateway_names(
+    ledger: Ledger, gateways: Iterable[Door]
+) -> dict[str, tuple[str, str]]:
+    """Return remote site → the names of the local and the remote gateway."""
     members = ledger.members
     return {
         each.site: (members[each.by].member.name, members[each.device].member.name)
-        for each in doors
+        for each in gateways
         if each.by in members and each.device in members
     }
 
 
-def _site_news(made: Decision) -> Iterator[News]:
-    for site, problem in made.succession.problems:
+def _site_plan_problems(decision: Decision) -> Iterator[News]:
+    for site, problem in decision.succession.problems:
         text = f"site {site} is too large: {problem}"
         yield News(kind="unplanned", subject=site, text=text, parts=Parts(site=site))

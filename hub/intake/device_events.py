@@ -1,7 +1,7 @@
-"""Events of devices, as the hub keeps them: text of strangers, made fit to be shown.
+"""Converts events from devices, which are untrusted text, into sanitised hub events.
 
-Which device it was and where that stands, the hub knows itself. Its clock counts, too:
-a device says how long an event waited, so a wrong clock there mixes up nothing.
+The hub supplies the device's name, its site and the time. A device only reports how
+long an event was queued, so a wrong device clock cannot reorder events.
 """
 
 from edge import legible
@@ -11,38 +11,39 @@ from edge.events.parts import DeviceEvent, Parts, named
 from hub.fleet.devices import Presence
 
 WAITED_MAX = 400 * 86400.0
-"""Seconds; who waited longer had its clock set meanwhile, as boards without one do."""
+"""Seconds. A longer time means the clock was set meanwhile, as on boards without one.
+"""
 
 NEIGHBOURLY = frozenset({"alive", "dead", "leaving", "unknown"})
-"""Kinds that have a neighbour for their subject."""
+"""Event kinds whose subject is a neighbour."""
 
 
-def heard(said: DeviceEvent, node: str, site: str, now: float) -> Event:
-    """Return what a device told at ``now``, with what follows from its subject."""
+def heard(event: DeviceEvent, node: str, site: str, now: float) -> Event:
+    """Return the hub's event for a device event received at ``now``."""
     parts: Parts = {
-        **named(said.subject),
+        **named(event.subject),
         "node": node,
         "site": site,
-        "peer": legible.plain(said.peer or _neighbour(said, node)),
-        "version": said.version,
-        "term": said.term,
-        "cause": legible.plain(said.cause),
-        "operator": legible.plain(said.operator),
-        "dead_after": said.dead_after,
-        "taken_after": said.taken_after,
-        "served_after": said.served_after,
-        "run": legible.plain(said.run),
-        "outcome": legible.plain(said.outcome),
-        "attempt": said.attempt,
-        "code": said.code,
-        "took": said.took,
+        "peer": legible.plain(event.peer or _neighbour(event, node)),
+        "version": event.version,
+        "term": event.term,
+        "cause": legible.plain(event.cause),
+        "operator": legible.plain(event.operator),
+        "dead_after": event.dead_after,
+        "taken_after": event.taken_after,
+        "served_after": event.served_after,
+        "run": legible.plain(event.run),
+        "outcome": legible.plain(event.outcome),
+        "attempt": event.attempt,
+        "code": event.code,
+        "took": event.took,
     }
     return Event(
         at=now,
-        happened_at=now - said.ago if said.ago <= WAITED_MAX else now,
-        kind=legible.plain(said.kind),
-        subject=f"{node} {legible.plain(said.subject)}".rstrip(),
-        text=legible.plain(said.text),
+        happened_at=now - event.ago if event.ago <= WAITED_MAX else now,
+        kind=legible.plain(event.kind),
+        subject=f"{node} {legible.plain(event.subject)}".rstrip(),
+        text=legible.plain(event.text),
         **parts,
     )
 
@@ -50,28 +51,28 @@ def heard(said: DeviceEvent, node: str, site: str, now: float) -> Event:
 def presence(
     before: Presence, after: Presence, node: str, site: str, now: float
 ) -> Event:
-    """Return that a device fell silent, or is heard again."""
+    """Return the event for a device that went offline or came back."""
     silent_for = legible.counted(round(now - before.at), "second")
     return Event(
         at=now,
         happened_at=now,
         kind="heard" if after.is_online else "silent",
         subject=node,
-        text=f"after {silent_for}" if after.is_online else "its connection ended",
+        text=f"online after {silent_for}" if after.is_online else "connection lost",
         site=site,
         node=node,
     )
 
 
 def path(before: Report, after: Report, site: str, now: float) -> tuple[Event, ...]:
-    """Return that a device is reached another way than by its report before."""
-    found = []
+    """Return an event if a device's address or its route to the hub changed."""
+    changes = []
     if before.address and after.address not in {"", before.address}:
-        found.append(f"is at {after.address} now, not at {before.address}")
+        changes.append(f"changed address from {before.address} to {after.address}")
     if before.passed_on != after.passed_on:
-        way = "through a neighbour" if after.passed_on else "by itself"
-        found.append(f"reaches the hub {way} now")
-    if not found:
+        route = "through a neighbour" if after.passed_on else "directly"
+        changes.append(f"now reaches the hub {route}")
+    if not changes:
         return ()
     return (
         Event(
@@ -79,13 +80,13 @@ def path(before: Report, after: Report, site: str, now: float) -> tuple[Event, .
             happened_at=now,
             kind="path",
             subject=after.node,
-            text=legible.plain(" and ".join(found)),
+            text=legible.plain(" and ".join(changes)),
             site=site,
             node=after.node,
         ),
     )
 
 
-def _neighbour(said: DeviceEvent, node: str) -> str:
-    """Return whom an event is about that says how a neighbour is."""
-    return said.subject if said.kind in NEIGHBOURLY and said.subject != node else ""
+def _neighbour(event: DeviceEvent, node: str) -> str:
+    """Return the neighbour that an event is about, or ""."""
+    return event.subject if event.kind in NEIGHBOURLY and event.subject != node else ""

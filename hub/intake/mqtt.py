@@ -1,14 +1,14 @@
-"""What devices say over MQTT: reports, presence, events.
+"""Handles MQTT messages from devices: reports, presence, events and metrics.
 
-- A report is judged like every document and must be of the node whose topic it is on.
-- Presence and what the broker kept (``retain``) are hints: they never make a device
-  newer than it is.
-- A report that was overtaken by another start of the same device is an alarm, because
-  its key is on two machines, or shows a restored disk (`hub.keys.enrolment`).
-- Events are text of a stranger: capped, bounded in rate, control characters replaced.
-- Everything refused is counted under ``<leaf>: <reason>``.
+- A report is verified like any document and must come from the topic's own device.
+- Presence and retained messages are hints: they never make a device seem more recently
+  seen than it was.
+- A report that is older than one from another start of the same device means either a
+  cloned key, which raises an alarm, or a restored disk (`hub.keys.enrolment`).
+- Events are untrusted text: limited in size and rate, with control characters replaced.
+- Every rejected message is counted under ``<leaf>: <reason>``.
 
-A machine: each message changes ``state`` and returns what follows from it.
+No I/O happens here: each message updates ``state`` and returns its effects.
 """
 
 from collections import Counter
@@ -42,35 +42,35 @@ from hub.telemetry.history import History
 
 STATUS_MAX = 256  # bytes
 EVENT_RATE = Rate(burst=200.0, per_second=0.2)
-"""A device back from a month offline tells its newest; a broken one fills 7 % of the
-hub's list in an hour."""
+"""A device that was offline for a month can send its latest events; a faulty one fills
+7 % of the hub's event log per hour."""
 EVERYBODY = ""
-"""Who falls silent together: a fleet cut off at once fills no list either."""
+"""Shared rate limit key, so that a fleet-wide outage cannot fill the event log."""
 Shape = TypeVar("Shape")
 KNOWN = frozenset({"report", "status", "event", "telemetry"})
 OVERTAKEN = frozenset({"rolled-back", "conflict"})
 TELEMETRY_RATE = Rate(burst=1_000.0, per_second=2.0)
-"""Each second a sample, and what was kept while a device was offline."""
+"""Allows one sample per second, plus the backlog of a device that was offline."""
 STREAMS_NAMED = 5
 DEAF_AFTER = 5
-"""Reports of a device after which it should have heard what it was told."""
+"""Stale reports after which a restored device should have applied the correction."""
 
 
 class Effects(Struct, frozen=True, kw_only=True):
-    """What follows from a message."""
+    """What the hub must do after handling an MQTT message."""
 
     node: str = ""
-    """Whose retained messages need another look."""
+    """The device whose retained messages must be reconciled."""
     connected: str = ""
-    """Name of a device that says it has just connected."""
+    """The device that has just connected."""
     reported: str = ""
-    """Device id whose report has to be stored."""
+    """The id of the device whose report must be stored."""
     is_deciding: bool = False
-    """Whether places may be others now."""
+    """Whether the placement may have to change."""
     is_for_all: bool = False
-    """Whether all devices may have to be told how to report."""
+    """Whether the report schema announced to all devices may have changed."""
     is_change: bool = False
-    """Whether whoever follows a deployment should look."""
+    """Whether to wake clients that are watching for changes."""
     events: tuple[Event, ...] = ()
     intruder: str = ""
     """Name of a revoked device that is still connected."""
@@ -80,28 +80,28 @@ NOTHING = Effects()
 
 
 class Hearing(Struct, kw_only=True):
-    """The ear at the broker; ``counters`` names what was refused."""
+    """Applies device messages to the hub's state; ``counters`` counts rejections."""
 
     counters: Counter[str]
     history: History = field(default_factory=History)
-    """What devices measured."""
+    """The devices' metrics."""
     traffic: Traffic = field(default_factory=lambda: Traffic(since=0.0))
-    """How much they said."""
+    """The devices' MQTT traffic."""
     events: Buckets = field(default_factory=lambda: Buckets(rate=EVENT_RATE))
     samples: Buckets = field(default_factory=lambda: Buckets(rate=TELEMETRY_RATE))
     cut: Counter[str] = field(default_factory=Counter)
-    """Device's name → events that were too many since the last that was kept."""
+    """Device name → events dropped by the rate limit since the last accepted one."""
     behind: dict[str, tuple[str, ...]] = field(default_factory=dict)
-    """Device id → streams it holds newer than the hub, as told last."""
+    """Device id → streams that it has newer than the hub, as last reported."""
     deaf: Counter[str] = field(default_factory=Counter)
-    """Device id → reports since it was told that its disk forgot something."""
+    """Device id → stale reports since it was sent the corrected boot counter."""
     returns: Counter[str] = field(default_factory=Counter)
-    """Device's name → how often it was offline and came back since we started."""
+    """Device name → how often it came back online since the hub started."""
     last: dict[str, dict[str, enrolment.Counter]] = field(default_factory=dict)
-    """Device id → start of its daemon → the newest report of that since we started."""
+    """Device id → daemon instance → its latest report counter since the hub started."""
 
     def receive(self, state: State, message: Message, now: float) -> Effects:
-        """Take in one message at ``now``, seconds since the epoch."""
+        """Handle one message received at ``now``, in seconds since the epoch."""
         parsed = topics.parse_node(FleetName(state.ledger.fleet), message.topic)
         if not message.payload:
             return NOTHING  # a cleared retained topic
@@ -109,32 +109,32 @@ class Hearing(Struct, kw_only=True):
         device = state.ledger.names.get(node, "")
         if not device or state.ledger.is_revoked(device):
             is_new = not device and self._is_forgotten(state, node, leaf, message, now)
-            known = self._strange(node, leaf, message, is_revoked=bool(device))
-            return Effects(node=node) if is_new else known
+            rejected = self._reject_sender(node, leaf, message, is_revoked=bool(device))
+            return Effects(node=node) if is_new else rejected
         before = state.presence.get(device)
-        effects = self._said(state, (node, leaf), message, now)
-        told = self._presence(state, node, before, now)
-        if not told:
+        effects = self._dispatch(state, (node, leaf), message, now)
+        events = self._presence_events(state, node, before, now)
+        if not events:
             return effects
-        return structs.replace(effects, events=(*effects.events, *told))
+        return structs.replace(effects, events=(*effects.events, *events))
 
-    def _presence(
+    def _presence_events(
         self, state: State, node: NodeName, before: Presence | None, now: float
     ) -> tuple[Event, ...]:
-        """Return that a device fell silent or is heard again, unless that is usual."""
+        """Return an event if a device went offline or came back, rate permitting."""
         device = state.ledger.names[node]
         after = state.presence.get(device)
         if before is None or after is None or before.is_online == after.is_online:
             return ()
-        if not all(self.events.take(whose, now) for whose in (node, EVERYBODY)):
+        if not all(self.events.take(key, now) for key in (node, EVERYBODY)):
             return ()
         site = state.ledger.site_of(device)
         return (device_events.presence(before, after, node, site, now),)
 
-    def _said(
+    def _dispatch(
         self, state: State, topic: tuple[NodeName, str], message: Message, now: float
     ) -> Effects:
-        """Take in what a member says."""
+        """Handle a message from an enrolled device."""
         node, leaf = topic
         self.traffic.count(node, leaf, len(message.topic) + len(message.payload))
         match leaf:
@@ -149,20 +149,21 @@ class Hearing(Struct, kw_only=True):
             case _:
                 return self._refuse("message", "wrong-topic")
 
-    def _strange(
+    def _reject_sender(
         self, node: NodeName, leaf: str, message: Message, *, is_revoked: bool
     ) -> Effects:
-        """Count who has nothing to say; notice a revoked device that is still here."""
+        """Count a message from an unknown or revoked device; flag a connected one."""
         self._refuse(leaf, "revoked" if is_revoked else "unknown-device")
-        # Its last will, said while it is cut off, is a status: no reason to look again.
-        is_here = is_revoked and not message.retain and leaf != "status"
-        return Effects(intruder=node) if is_here else NOTHING
+        # The last will that its eviction triggers is a status, and needs no new
+        # eviction.
+        is_connected = is_revoked and not message.retain and leaf != "status"
+        return Effects(intruder=node) if is_connected else NOTHING
 
     @staticmethod
     def _is_forgotten(
         state: State, node: NodeName, leaf: str, message: Message, now: float
     ) -> bool:
-        """Return whether a device reports that the hub may have lost with a backup."""
+        """Return whether the sender may be a device that a restored backup lacks."""
         if leaf != "report" or not state.is_adopted:
             return False
         until = now + recovery.ASK_FOR
@@ -173,18 +174,18 @@ class Hearing(Struct, kw_only=True):
     ) -> Effects:
         verdict = judge(message.payload, state.ledger, now)
         if isinstance(verdict, Refused):
-            return self._overtaken(state, verdict, message, now)
+            return self._handle_refused_report(state, verdict, message, now)
         report = verdict.document
         if not isinstance(report, Report) or report.node != node:
             return self._refuse("report", "wrong-topic")
-        came_back = self._is_back(state, node, message, now)
+        came_back = self._mark_online(state, node, message, now)
         if isinstance(verdict, Known):
             return Effects(is_change=came_back)
         at = 0.0 if message.retain else now
         state.beats.update(neighbours.hear(state.beats, state.ledger, report, at))
-        return self._new(state, verdict, report, now, came_back=came_back)
+        return self._accept_report(state, verdict, report, now, came_back=came_back)
 
-    def _new(
+    def _accept_report(
         self,
         state: State,
         accepted: Accepted,
@@ -196,18 +197,18 @@ class Hearing(Struct, kw_only=True):
         before = state.heard.get(report.device)
         state.take(accepted)
         state.hear(report, now, None)
-        self._is_right(state, report.device)
-        self._note(state, report)
+        self._clear_restored_disk(state, report.device)
+        self._record_counter(state, report)
         state.recovery.hear(state.shelf, report, now)
         after = state.heard[report.device]
-        is_other = before is None or (
+        has_changed = before is None or (
             (before.facts, before.report.address, before.report.volumes)
             != (after.facts, report.address, report.volumes)
         )
         return Effects(
             node=report.node,
             reported=report.device,
-            is_deciding=is_other
+            is_deciding=has_changed
             or state.is_handing_over
             or any(
                 takeovers.claimed(state.ledger, state.holdings, report, state.ground)
@@ -220,34 +221,34 @@ class Hearing(Struct, kw_only=True):
             != (schemas.read(before.report.schemas) if before else schemas.newest()),
             is_change=True,
             events=(
-                *self._behind(state, report, now),
-                *self._moved(state, before, now),
+                *self._missing_document_events(state, report, now),
+                *self._route_events(state, before, now),
             ),
         )
 
-    def _moved(
+    def _route_events(
         self, state: State, before: Heard | None, now: float
     ) -> tuple[Event, ...]:
-        """Return that a device is reached another way; not more often than it may."""
+        """Return an event if a device's route to the hub changed, rate permitting."""
         if before is None:
             return ()
         after = state.heard[before.report.device].report
         site = state.ledger.site_of(after.device)
-        told = device_events.path(before.report, after, site, now)
-        return told if told and self.events.take(after.node, now) else ()
+        events = device_events.path(before.report, after, site, now)
+        return events if events and self.events.take(after.node, now) else ()
 
-    def _note(self, state: State, report: Report) -> None:
-        """Remember how far each start of a device's daemon has counted."""
+    def _record_counter(self, state: State, report: Report) -> None:
+        """Record the latest report counter of each daemon instance of a device."""
         before = self.last.get(report.device, {})
-        known = state.instances.get(report.device, ())
-        kept = {each: before[each] for each in known if each in before}
-        kept[report.instance] = (report.boot, report.seq)
-        self.last[report.device] = kept
+        instances = state.instances.get(report.device, ())
+        counters = {each: before[each] for each in instances if each in before}
+        counters[report.instance] = (report.boot, report.seq)
+        self.last[report.device] = counters
 
-    def _is_back(
+    def _mark_online(
         self, state: State, node: NodeName, message: Message, now: float
     ) -> bool:
-        """Note a live word; return whether the device was offline before it."""
+        """Record a live message; return whether the device was offline before it."""
         if message.retain:
             return False
         device = state.ledger.names[node]
@@ -258,18 +259,18 @@ class Hearing(Struct, kw_only=True):
 
     @staticmethod
     def _is_waited_for(state: State, device: str) -> bool:
-        """Return whether something may go on now that a device is back."""
-        courses, assigned = state.courses, state.assignments.get(device)
+        """Return whether scheduling or a rollout can proceed now that it is back."""
+        rollouts, assigned = state.courses, state.assignments.get(device)
         return (
             bool(state.placement.unplaced)
-            or under_way.concerns(courses, assigned)
-            or under_way.is_behind(courses, assigned)
+            or under_way.concerns(rollouts, assigned)
+            or under_way.is_behind(rollouts, assigned)
         )
 
-    def _overtaken(
+    def _handle_refused_report(
         self, state: State, refused: Refused, message: Message, now: float
     ) -> Effects:
-        """Count a refused report: is it a clone's, or of a restored disk?"""
+        """Count a refused report, and detect a cloned key or a restored disk."""
         self.counters[f"report: {refused.reason}"] += 1
         if refused.reason not in OVERTAKEN or refused.kind != "report":
             return NOTHING
@@ -278,37 +279,37 @@ class Hearing(Struct, kw_only=True):
         if report is None or newest is None:
             return NOTHING
         if enrolment.is_behind(report, state.instances.get(report.device, ())):
-            return self._put_right(state, report, newest.report, now)
-        known = self.last.setdefault(report.device, {})
-        last = known.setdefault(report.instance, (report.boot, report.seq))
-        told = enrolment.alarm(report, newest.report, last)
-        if told is None or report.device in state.alarms:
+            return self._correct_boot_counter(state, report, newest.report, now)
+        counters = self.last.setdefault(report.device, {})
+        last = counters.setdefault(report.instance, (report.boot, report.seq))
+        alarm = enrolment.alarm(report, newest.report, last)
+        if alarm is None or report.device in state.alarms:
             return NOTHING
-        state.alarms[report.device] = told
-        event = Event(at=now, kind="alarm", subject=report.node, text=told)
+        state.alarms[report.device] = alarm
+        event = Event(at=now, kind="alarm", subject=report.node, text=alarm)
         return Effects(events=(event,), is_change=True)
 
-    def _put_right(
+    def _correct_boot_counter(
         self, state: State, report: Report, newest: Report, now: float
     ) -> Effects:
-        """Tell a device with a restored disk behind which number it has to go on."""
+        """Ask a device with a restored disk to continue after its last boot counter."""
         device, node = report.device, report.node
         restored = f"{node} reports from a restored disk"
         if state.recovery.starts.get(device) != newest.boot:
             state.recovery.starts[device] = newest.boot
-            text = f"{restored}: it is told to go on behind start {newest.boot}"
+            text = f"{restored}: asked it to continue after start {newest.boot}"
             event = Event(at=now, kind="restored", subject=node, text=text)
             return Effects(node=node, events=(event,))
         self.deaf[device] += 1
         if self.deaf[device] != DEAF_AFTER:
             return NOTHING
-        text = f"{restored} and does not go on where it is told: upgrade its edge-node"
+        text = f"{restored} and ignores the hub's correction: upgrade its edge-node"
         state.alarms[device] = text
         event = Event(at=now, kind="alarm", subject=node, text=text)
         return Effects(events=(event,), is_change=True)
 
-    def _is_right(self, state: State, device: str) -> None:
-        """Note that a device with a restored disk is believed again."""
+    def _clear_restored_disk(self, state: State, device: str) -> None:
+        """Clear the restored-disk state of a device whose report was accepted."""
         if state.recovery.starts.pop(device, 0):
             del self.deaf[device]
             state.alarms.pop(device, None)
@@ -318,11 +319,11 @@ class Hearing(Struct, kw_only=True):
     ) -> Effects:
         device = state.ledger.names[node]
         try:
-            said = _decoded(message.payload, STATUS_MAX, NodeStatus)
+            status = _decode(message.payload, STATUS_MAX, NodeStatus)
         except WireError:
             return self._refuse("status", "malformed")
-        if said.state == "online":
-            came_back = self._is_back(state, node, message, now)
+        if status.state == "online":
+            came_back = self._mark_online(state, node, message, now)
             is_waited_for = came_back and self._is_waited_for(state, device)
             return Effects(
                 connected="" if message.retain else node,
@@ -330,24 +331,26 @@ class Hearing(Struct, kw_only=True):
                 is_deciding=is_waited_for,
             )
         state.presence[device] = Presence(is_online=False, at=now)
-        # A rollout waits for nobody who is away.
-        is_missed = under_way.concerns(state.courses, state.assignments.get(device))
-        return Effects(is_change=True, is_deciding=is_missed)
+        # A rollout does not wait for offline devices.
+        affects_rollout = under_way.concerns(
+            state.courses, state.assignments.get(device)
+        )
+        return Effects(is_change=True, is_deciding=affects_rollout)
 
     def _telemetry(
         self, state: State, node: NodeName, leaf: str, message: Message, now: float
     ) -> Effects:
-        """Keep figures; others are told which there are."""
+        """Store metrics; if there are new keys, republish them for integrations."""
         if not self.samples.take(node, now):
             return self._refuse("telemetry", "too-many")
-        told = telemetry.read(leaf, message.payload, now)
-        if told is None:
+        metrics = telemetry.read(leaf, message.payload, now)
+        if metrics is None:
             return self._refuse("telemetry", "malformed")
-        known = len(self.history.latest(node))
-        if self.history.take(node, told, now):
+        key_count = len(self.history.latest(node))
+        if self.history.take(node, metrics, now):
             self._refuse("telemetry", "too-many-keys")
-        is_new = len(self.history.latest(node)) > known
-        is_due = _is_scaling(state, node, told, now)
+        is_new = len(self.history.latest(node)) > key_count
+        is_due = _record_load(state, node, metrics, now)
         return Effects(node=node if is_new else "", is_deciding=is_due)
 
     def _event(
@@ -357,23 +360,26 @@ class Hearing(Struct, kw_only=True):
             self.cut[node] += 1
             return self._refuse("event", "too-many")
         try:
-            said = _decoded(message.payload, BYTES_MAX, DeviceEvent)
+            device_event = _decode(message.payload, BYTES_MAX, DeviceEvent)
         except WireError:
             return self._refuse("event", "malformed")
         site = state.ledger.site_of(state.ledger.names[node])
-        event = device_events.heard(said, node, site, now)
-        return Effects(events=(*self._cut(node, now), event))
+        event = device_events.heard(device_event, node, site, now)
+        return Effects(events=(*self._dropped_event(node, now), event))
 
-    def _cut(self, node: NodeName, now: float) -> tuple[Event, ...]:
-        """Say where events of a device are missing, once the list goes on."""
+    def _dropped_event(self, node: NodeName, now: float) -> tuple[Event, ...]:
+        """Return an event that counts the dropped events, once events resume."""
         missing = self.cut.pop(node, 0)
         if not missing:
             return ()
-        text = f"{legible.counted(missing, 'event')} not kept: edge-node events there"
+        count = legible.counted(missing, "event")
+        text = f"{count} dropped; run `edge-node events` on the device"
         return (Event(at=now, kind="cut", subject=node, text=text),)
 
-    def _behind(self, state: State, report: Report, now: float) -> tuple[Event, ...]:
-        """Tell once that a device holds documents the hub lost."""
+    def _missing_document_events(
+        self, state: State, report: Report, now: float
+    ) -> tuple[Event, ...]:
+        """Return an event, once, if a device has documents that the hub lost."""
         streams = recovery.behind(state.shelf, report)
         if streams == self.behind.get(report.device, ()):
             return ()
@@ -381,35 +387,37 @@ class Hearing(Struct, kw_only=True):
         if not streams:
             return ()
         more = f" and {len(streams) - STREAMS_NAMED} more"
-        named = ", ".join(streams[:STREAMS_NAMED])
-        text = f"{report.node} holds what this hub does not: {named}"
+        listed = ", ".join(streams[:STREAMS_NAMED])
+        text = f"{report.node} has documents that this hub lacks: {listed}"
         text += more if len(streams) > STREAMS_NAMED else ""
         return (Event(at=now, kind="behind", subject=report.node, text=text),)
 
     def _refuse(self, leaf: str, reason: str) -> Effects:
-        # A topic's last part is the sender's own words: only ours become a name.
-        word = leaf.partition("/")[0]
-        known = word if word in KNOWN else "message"
-        self.counters[f"{known}: {reason}"] += 1
+        # The sender chooses the topic's last part, so only known parts name a counter.
+        prefix = leaf.partition("/")[0]
+        label = prefix if prefix in KNOWN else "message"
+        self.counters[f"{label}: {reason}"] += 1
         return NOTHING
 
 
-def _is_scaling(state: State, node: NodeName, told: telemetry.Told, now: float) -> bool:
-    """Note the load of a workload with a range; return whether to decide anew."""
-    scaling = state.scales.get(told.workload)
-    used = told.stretch.series.get("cpu_percent")
-    heard = state.heard.get(state.ledger.names[node])
-    if told.is_past or not (scaling and used and heard and heard.facts):
+def _record_load(
+    state: State, node: NodeName, metrics: telemetry.Told, now: float
+) -> bool:
+    """Record an autoscaled workload's load; return whether a decision is needed."""
+    scaling = state.scales.get(metrics.workload)
+    used = metrics.stretch.series.get("cpu_percent")
+    latest = state.heard.get(state.ledger.names[node])
+    if metrics.is_past or not (scaling and used and latest and latest.facts):
         return False
     if scaling.size != scaling.had or not scaling.gauge.copies:
-        return True  # its gauge does not know the replicas of today yet
-    return scaling.gauge.hear(node, used.last / 100 * heard.facts.cpus, now)
+        return True  # its load tracker does not know the current replicas yet
+    return scaling.gauge.hear(node, used.last / 100 * latest.facts.cpus, now)
 
 
-def _decoded(payload: bytes, most: int, shape: type[Shape]) -> Shape:
-    if len(payload) > most:
-        raise WireError(f"cannot read {len(payload)} bytes: {most} are allowed")
+def _decode(payload: bytes, limit: int, message_type: type[Shape]) -> Shape:
+    if len(payload) > limit:
+        raise WireError(f"cannot read {len(payload)} bytes: {limit} are allowed")
     try:
-        return msgspec.json.decode(payload, type=shape)
+        return msgspec.json.decode(payload, type=message_type)
     except (msgspec.MsgspecError, RecursionError, UnicodeError) as error:
         raise WireError(f"cannot read a message: {error}") from error

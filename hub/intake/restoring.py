@@ -1,6 +1,7 @@
-"""What a restored hub does about what it lost: asks, waits, tells, and goes on.
+"""Drives a restored hub's recovery: requests lost documents and emits the events.
 
-`hub.store.recovery` knows what is asked for; here it meets the loops and the event log.
+`hub.store.recovery` tracks what is missing; this module connects it to the hub's loops
+and the event log.
 """
 
 from collections.abc import Callable, Iterable, Sequence
@@ -21,89 +22,89 @@ Tell = Callable[[str, str, str], None]
 
 
 class Sender(Struct, frozen=True, kw_only=True):
-    """A device that was asked; its id is its own word while it is a stranger."""
+    """A device that was asked for documents; an unknown device's id is unverified."""
 
     node: NodeName
     device: str
 
 
 class Retrieval:
-    """Asking devices for what they hold; ``is_told`` is what people were told last."""
+    """Requests lost documents from devices, and pauses signing until they arrive."""
 
-    def __init__(self, agenda: Agenda, changes: Changes, tell: Tell) -> None:
-        self._agenda = agenda
+    def __init__(self, queue: Agenda, changes: Changes, emit: Tell) -> None:
+        self._queue = queue
         self._changes = changes
-        self._tell = tell
+        self._emit = emit
         self.is_told = False
 
     def look(self, state: State) -> None:
-        """Tell once that nothing is signed, and once that it is again."""
-        asking = state.recovery
-        if asking.is_asking == self.is_told:
+        """Emit one event when signing pauses, and one when it resumes."""
+        tracker = state.recovery
+        if tracker.is_asking == self.is_told:
             return
-        self.is_told = asking.is_asking
+        self.is_told = tracker.is_asking
         if self.is_told:
-            asked = (*names_of(state, asking.devices), *asking.strangers.waiting)
-            text = f"signs nothing: it lost {asking.said}, and asks {', '.join(asked)}"
-            self._tell("paused", "hub", text)
+            names = (*names_of(state, tracker.devices), *tracker.strangers.waiting)
+            text = f"signing paused: recovering {tracker.said} from {', '.join(names)}"
+            self._emit("paused", "hub", text)
         else:
-            self._tell("resumed", "hub", "signs again")
-        self._agenda.to_decide.set()
+            self._emit("resumed", "hub", "signing resumed")
+        self._queue.to_decide.set()
         self._changes.notify()
 
     def settle(self, state: State, now: float) -> None:
-        """End the wait for what nobody hands in."""
-        asked = names_of(state, state.recovery.devices)
-        doubt_until = now + recovery.DOUBT_FOR
-        unknown = state.recovery.strangers.settle(doubt_until, now)
-        self._agenda.publish(*unknown)
-        here = [device for device, each in state.presence.items() if each.is_online]
-        ended = state.recovery.settle(state.shelf, here, now)
-        if ended.streams:
-            count = counted(len(ended.streams), "document")
-            text = f"nobody hands in {count}, of {ended.streams[0]} first"
-            self._tell("lost", "hub", text)
-            self._agenda.publish(*asked)
-        for name in (*names_of(state, ended.doubted), *unknown):
-            self._tell("doubted", name, "it did not hand in what it says it holds")
+        """Give up on the documents that no device returned in time."""
+        names = names_of(state, state.recovery.devices)
+        distrust_until = now + recovery.DOUBT_FOR
+        unknown = state.recovery.strangers.settle(distrust_until, now)
+        self._queue.publish(*unknown)
+        online = [device for device, each in state.presence.items() if each.is_online]
+        expired = state.recovery.settle(state.shelf, online, now)
+        if expired.streams:
+            count = counted(len(expired.streams), "document")
+            text = f"could not recover {count}, starting with {expired.streams[0]}"
+            self._emit("lost", "hub", text)
+            self._queue.publish(*names)
+        for name in (*names_of(state, expired.doubted), *unknown):
+            self._emit("doubted", name, "did not return the documents that it reported")
         self.look(state)
 
     def came(
-        self, state: State, sender: Sender, found: Iterable[bytes], now: float
+        self, state: State, sender: Sender, envelopes: Iterable[bytes], now: float
     ) -> Message | None:
-        """Go on asking, or end the pause; return a report that can be heard now."""
-        asking = state.recovery
-        asking.take(state.shelf, sender.device, submitted.numbers(found))
-        asking.calm_at = now + recovery.CALM_FOR
-        self._agenda.publish(sender.node)
-        if sender.node not in asking.strangers.waiting:
+        """Record returned documents; return a held-back report that is now usable."""
+        tracker = state.recovery
+        tracker.take(state.shelf, sender.device, submitted.numbers(envelopes))
+        tracker.calm_at = now + recovery.CALM_FOR
+        self._queue.publish(sender.node)
+        if sender.node not in tracker.strangers.waiting:
             self.look(state)
             return None
         is_known = sender.node in state.ledger.names
-        doubt_until = now + recovery.DOUBT_FOR
-        answered = asking.strangers.answered(
-            sender.node, doubt_until, is_known=is_known
+        distrust_until = now + recovery.DOUBT_FOR
+        answered = tracker.strangers.answered(
+            sender.node, distrust_until, is_known=is_known
         )
         if not is_known:
-            self._tell("doubted", sender.node, "it did not say who it is")
+            self._emit("doubted", sender.node, "did not prove its identity")
             self.look(state)
         return answered.report if is_known else None
 
 
 def sender(state: State, message: Message) -> Sender | None:
-    """Return who hands in what it was asked for, None for anybody else."""
+    """Return the sender if the hub asked it for documents, otherwise None."""
     parsed = topics.parse_node(FleetName(state.ledger.fleet), message.topic)
     node = parsed[0] if parsed else NodeName("")
     device = state.ledger.names.get(node, "")
-    stranger = state.recovery.strangers.waiting.get(node)
-    if stranger is not None and not device:
-        return Sender(node=node, device=stranger.device)
+    unknown = state.recovery.strangers.waiting.get(node)
+    if unknown is not None and not device:
+        return Sender(node=node, device=unknown.device)
     is_asked = bool(device and state.recovery.asked(device))
     return Sender(node=node, device=device) if is_asked else None
 
 
 def unbundled(payload: bytes) -> tuple[bytes, ...]:
-    """Return what is in a device's bundle; nothing for nonsense."""
+    """Return the envelopes in a device's bundle, or none if it is malformed."""
     try:
         return envelope.unbundle(payload)
     except WireError:
@@ -111,6 +112,6 @@ def unbundled(payload: bytes) -> tuple[bytes, ...]:
 
 
 def names_of(state: State, devices: Iterable[str]) -> Sequence[str]:
-    """Return the names of those that are members, in order."""
+    """Return the sorted names of the enrolled devices among these ids."""
     members = state.ledger.members
     return sorted(members[each].member.name for each in devices if each in members)

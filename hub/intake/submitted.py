@@ -1,8 +1,8 @@
-"""Documents that arrive over HTTPS: judge each, believe it, stop at the first refusal.
+"""Verifies the documents in a submitted bundle, stopping at the first refusal.
 
-Nothing is written here: the caller commits what was taken, or forgets all of it and
-reads the database again. A report is not taken this way: it is worth something only on
-its device's own topic.
+Nothing is written here: the caller commits the accepted documents, or discards its
+state and reloads the database. Reports are refused, because they are valid only on
+their device's own MQTT topic.
 """
 
 from collections.abc import Iterable, Mapping
@@ -39,10 +39,10 @@ from hub.keys import enrolment
 from hub.store.state import State
 
 MOVES = (Deployment, Tombstone, Control, Node, Secret, Revocation, Trust)
-"""Kinds after which places are decided at once, before the sender gets an answer."""
+"""Document kinds that trigger a scheduling decision before the sender gets a reply."""
 
 NOT_BACK = (Report, CertificateRequest, Session)
-"""Kinds that are worth something only where and when they were said."""
+"""Document kinds that are valid only when first sent, and so are never recovered."""
 
 STATUSES: Mapping[str, int] = MappingProxyType(
     {
@@ -61,65 +61,65 @@ FORBIDDEN = 403
 
 
 class Certified(Struct, frozen=True, kw_only=True):
-    """Who is to get a certificate for which public key."""
+    """The name and public key that a certificate is issued for."""
 
     subject: str
     key: str
 
 
 class Taken(Struct, frozen=True, kw_only=True):
-    """What a bundle led to: verdicts in its order, the last one maybe a refusal."""
+    """The verdicts on a bundle's documents, in order; the last may be a refusal."""
 
     verdicts: tuple[Accepted | Known | Refused, ...]
 
     @property
     def accepted(self) -> tuple[Accepted, ...]:
-        """Return what is new."""
+        """Return the newly accepted documents."""
         return tuple(each for each in self.verdicts if isinstance(each, Accepted))
 
     @property
     def refused(self) -> Refused | None:
-        """Return the refusal it stopped at."""
+        """Return the refusal that ended the bundle, if any."""
         last = self.verdicts[-1] if self.verdicts else None
         return last if isinstance(last, Refused) else None
 
     @property
     def all_refused(self) -> tuple[Refused, ...]:
-        """Return every refusal, where each was judged for itself."""
+        """Return all refusals, for bundles whose documents are verified separately."""
         return tuple(each for each in self.verdicts if isinstance(each, Refused))
 
     @property
     def assignments(self) -> tuple[Assignment, ...]:
-        """Return assignments that are new here: they came back from a device."""
-        found = (each.document for each in self.accepted)
-        return tuple(each for each in found if isinstance(each, Assignment))
+        """Return the newly accepted assignments, which a device returned."""
+        accepted = (each.document for each in self.accepted)
+        return tuple(each for each in accepted if isinstance(each, Assignment))
 
     @property
     def is_moving(self) -> bool:
-        """Return whether places may be others now."""
+        """Return whether the placement may have to change."""
         return any(isinstance(each.document, MOVES) for each in self.accepted)
 
     @property
     def is_joining(self) -> bool:
-        """Return whether a device came in, or changed its keys."""
+        """Return whether a device enrolled or changed its keys."""
         return any(isinstance(each.document, Member) for each in self.accepted)
 
     @property
     def is_revoking(self) -> bool:
-        """Return whether somebody is trusted no longer."""
+        """Return whether a revocation was accepted."""
         return any(isinstance(each.document, Revocation) for each in self.accepted)
 
     @property
     def is_viewing(self) -> bool:
-        """Return whether a dashboard was let in."""
-        wishes = (certified(each.document) for each in self.accepted)
+        """Return whether a dashboard client was granted a certificate."""
+        subjects = (certified(each.document) for each in self.accepted)
         return any(
-            w is not None and w.subject.startswith(VIEWER_PREFIX) for w in wishes
+            w is not None and w.subject.startswith(VIEWER_PREFIX) for w in subjects
         )
 
     @property
     def is_founding(self) -> bool:
-        """Return whether root said something new."""
+        """Return whether a new trust document was accepted."""
         return any(isinstance(each.document, Trust) for each in self.accepted)
 
 
@@ -129,17 +129,17 @@ def take(
     now: float,
     bearer: Certified | None = None,
 ) -> Taken:
-    """Judge documents in order and let ``state`` believe what is accepted.
+    """Verify documents in order and add the accepted ones to ``state``.
 
-    ``bearer`` is whom a certificate of this fleet names that was shown with them.
+    ``bearer`` is the subject of the fleet certificate presented with them, if any.
     """
     verdicts: list[Accepted | Known | Refused] = []
     for data in envelopes:
         verdict = judge(data, state.ledger, now)
         if isinstance(verdict, Refused) and bearer is not None:
-            verdict = _judged_again(data, state, bearer, now) or verdict
+            verdict = _verify_as_enrolled(data, state, bearer, now) or verdict
         if not isinstance(verdict, Refused):
-            verdict = _unwelcome(state, verdict, now) or verdict
+            verdict = _check_hub_policy(state, verdict, now) or verdict
         verdicts.append(verdict)
         if isinstance(verdict, Refused):
             break
@@ -149,16 +149,17 @@ def take(
 
 
 def take_back(state: State, envelopes: Iterable[bytes], node: str, now: float) -> Taken:
-    """Judge documents a device hands in, each for itself, and believe what counts.
+    """Verify documents that a device returned, each separately; add the valid ones.
 
-    It holds them, so they were judged before; whether they may run is each device's.
-    ``node`` is the name in its certificate, which says that it joined in time. Of other
-    devices it says nothing: their join tokens must be open still.
+    They were verified once before, and each device decides for itself what may run.
+    ``node`` is the name in the device's certificate, which proves that it enrolled in
+    time. That proves nothing about other devices: their join tokens must still be
+    valid.
     """
     verdicts: list[Accepted | Known | Refused] = []
     for data in envelopes:
         verdict = judge(data, state.ledger, now, is_held=True)
-        if isinstance(verdict, Accepted) and _is_anothers(verdict.document, node):
+        if isinstance(verdict, Accepted) and _is_other_member(verdict.document, node):
             verdict = judge(data, state.ledger, now)
         if isinstance(verdict, Accepted):
             if isinstance(verdict.document, NOT_BACK):
@@ -168,35 +169,37 @@ def take_back(state: State, envelopes: Iterable[bytes], node: str, now: float) -
     return Taken(verdicts=tuple(verdicts))
 
 
-def _judged_again(
+def _verify_as_enrolled(
     data: bytes, state: State, bearer: Certified, now: float
 ) -> Accepted | None:
-    """Return what let a member in, or says who it is: it joined in time."""
+    """Accept the bearer's own member document or a voucher: it enrolled in time."""
     verdict = judge(data, state.ledger, now, is_held=True)
     if not isinstance(verdict, Accepted):
         return None
     document = verdict.document
-    is_itself = isinstance(document, Member) and certified(document) == bearer
-    return verdict if is_itself or isinstance(document, Voucher) else None
+    is_own = isinstance(document, Member) and certified(document) == bearer
+    return verdict if is_own or isinstance(document, Voucher) else None
 
 
-def _is_anothers(document: Document, node: str) -> bool:
+def _is_other_member(document: Document, node: str) -> bool:
     return isinstance(document, Member) and document.name != node
 
 
 def numbers(envelopes: Iterable[bytes]) -> dict[str, int]:
-    """Return what documents say they are, whoever signed them: stream → newest."""
-    found: dict[str, int] = {}
+    """Return stream → the highest version in these envelopes, unverified."""
+    versions: dict[str, int] = {}
     for data in envelopes:
         with suppress(WireError):
             sealed = envelope.decode(data)
-            each = documents.parse(sealed.payload_type, sealed.body)
-            found[each.stream] = max(each.counter[-1], found.get(each.stream, 0))
-    return found
+            document = documents.parse(sealed.payload_type, sealed.body)
+            versions[document.stream] = max(
+                document.counter[-1], versions.get(document.stream, 0)
+            )
+    return versions
 
 
 def certified(document: Document) -> Certified | None:
-    """Return who gets a certificate because of a document, None for most."""
+    """Return the subject that a document requests a certificate for, if any."""
     match document:
         case Member():
             return Certified(subject=document.name, key=document.keys.tls)
@@ -206,35 +209,35 @@ def certified(document: Document) -> Certified | None:
             return None
 
 
-def touched(taken: Taken, state: State) -> frozenset[str]:
-    """Return the names of nodes that should be told of what was accepted."""
-    found: set[str] = set()
-    for each in taken.accepted:
-        match each.document:
+def touched(bundle: Taken, state: State) -> frozenset[str]:
+    """Return the names of the devices that the accepted documents affect."""
+    names: set[str] = set()
+    for verdict in bundle.accepted:
+        match verdict.document:
             case Node() | Member():
-                found.add(each.document.name)
+                names.add(verdict.document.name)
             case Secret():
-                member = state.ledger.members.get(each.document.recipient)
-                found.update([member.member.name] if member else [])
+                member = state.ledger.members.get(verdict.document.recipient)
+                names.update([member.member.name] if member else [])
             case Revocation():
-                found.update(enrolment.revoked_names(state.ledger))
+                names.update(enrolment.revoked_names(state.ledger))
             case Voters() | SiteSettings():
-                plan = state.ledger.plans.get(each.document.site)
-                named = plan.members if plan else ()
-                found.update(neighbour.name for neighbour in named)
+                plan = state.ledger.plans.get(verdict.document.site)
+                members = plan.members if plan else ()
+                names.update(neighbour.name for neighbour in members)
             case Deployment() | Tombstone():
-                found.update(_holders(state, each.document.stream))
+                names.update(_holders(state, verdict.document.stream))
             case Integration():
-                found.update(state.ledger.names)
+                names.update(state.ledger.names)
             case Control():
-                found.update(_holders(state, f"deployment/{each.document.name}"))
+                names.update(_holders(state, f"deployment/{verdict.document.name}"))
             case _:
                 pass
-    return frozenset(found)
+    return frozenset(names)
 
 
 def result(verdict: Accepted | Known | Refused, certificate: bytes = b"") -> Result:
-    """Return a verdict as the API tells it."""
+    """Convert a verdict into its API result."""
     if isinstance(verdict, Refused):
         return Result(
             kind=verdict.kind,
@@ -252,46 +255,55 @@ def result(verdict: Accepted | Known | Refused, certificate: bytes = b"") -> Res
 
 
 def status(refused: Refused | None) -> int:
-    """Return the HTTP status for a bundle that ended so."""
+    """Return the HTTP status for a bundle, given its refusal if there was one."""
     return STATUSES.get(refused.reason, FORBIDDEN) if refused else 200
 
 
 def _holders(state: State, stream: str) -> set[str]:
-    """Return who holds an older document of a stream: the newest is news to them."""
+    """Return the devices that hold a document of a stream, and so need its update."""
     return {
-        heard.report.node
-        for heard in state.heard.values()
-        if any(held.stream == stream for held in heard.report.held)
+        latest.report.node
+        for latest in state.heard.values()
+        if any(held.stream == stream for held in latest.report.held)
     }
 
 
-def _unwelcome(state: State, verdict: Accepted | Known, now: float) -> Refused | None:
-    """Return why a document that counts is not taken here all the same."""
+def _check_hub_policy(
+    state: State, verdict: Accepted | Known, now: float
+) -> Refused | None:
+    """Return a refusal if the hub does not take a document although it is valid."""
     document = verdict.document
     if isinstance(document, Report):
-        problem = "a report counts on its device's own topic only"
+        problem = "a report is accepted only on its device's own MQTT topic"
         return Refused(reason="wrong-kind", problem=problem, kind="report")
     if isinstance(document, Control) and isinstance(verdict, Accepted):
-        return _too_late(state, document)
-    wants = certified(document)
-    if wants is None:
+        return _check_not_aborted(state, document)
+    request = certified(document)
+    if request is None:
         return None
     kind = documents.kind_of(type(document))
-    if wants.subject.startswith(VIEWER_PREFIX) and wants.key in state.viewers.revoked:
-        problem = f"this key of {wants.subject} was revoked; use a new key"
+    if (
+        request.subject.startswith(VIEWER_PREFIX)
+        and request.key in state.viewers.revoked
+    ):
+        problem = f"this key of {request.subject} was revoked; use a new key"
         return Refused(reason="revoked", problem=problem, kind=kind)
-    issued = state.issued.get(wants.subject, ())
-    if enrolment.reusable(issued, wants.key, now) or not enrolment.is_full(issued, now):
+    issued = state.issued.get(request.subject, ())
+    if enrolment.reusable(issued, request.key, now) or not enrolment.is_full(
+        issued, now
+    ):
         return None
-    problem = f"{wants.subject} holds {len(issued)} certificates; wait until some end"
+    problem = (
+        f"{request.subject} holds {len(issued)} certificates; wait until some expire"
+    )
     return Refused(reason="out-of-limits", problem=problem, kind=kind)
 
 
-def _too_late(state: State, control: Control) -> Refused | None:
-    """Return why nothing more is said of a version: devices go back by the abort."""
+def _check_not_aborted(state: State, control: Control) -> Refused | None:
+    """Refuse to control an aborted revision: devices roll back on the abort."""
     is_aborted = state.aborted.get(control.name, 0) == control.target
     if not is_aborted or control.action == "abort":
         return None
-    about = f"revision {control.target} of {control.name} was aborted"
-    problem = f"{about}, which nothing takes back; deploy a newer one"
+    aborted = f"revision {control.target} of {control.name} was aborted"
+    problem = f"{aborted}, which cannot be undone; deploy a newer one"
     return Refused(reason="conflict", problem=problem, kind="control")

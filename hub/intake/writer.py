@@ -1,12 +1,12 @@
-"""The hub's one writer: judge, decide, commit, and only then believe it is so.
+"""The single writer of the hub's state: verifies, decides, commits, then publishes.
 
-- Everything that changes what counts goes through `_writing`, one at a time. If the
-  commit fails, memory is thrown away and read from the database again. That takes a
-  large fleet seconds, so the next changes are refused untried for a while.
-- The documents of a request and what is decided because of them are one transaction,
-  so a hub that loses power finds either both or neither.
-- What devices say over MQTT is believed at once and written within a second: a device
-  says it again. Nothing is decided or published from a state that is not written.
+- Every durable change goes through `_writing`, one at a time. If a commit fails, the
+  in-memory state is discarded and reloaded from the database. That takes seconds for a
+  large fleet, so further changes are refused for a while.
+- A request's documents and the resulting decision are one transaction, so after a power
+  cut the hub has both or neither.
+- MQTT messages from devices take effect at once and are written within a second;
+  devices resend them if lost. Nothing is decided or published from uncommitted state.
 """
 
 import asyncio
@@ -56,92 +56,100 @@ from hub.telemetry.history import History
 
 Clock = Callable[[], float]
 REST = 4.0
-"""Times as long as reading the database took, from a failed change to the next try."""
+"""The pause after a failed commit, as a multiple of the time to reload the database."""
 
 
 class Answer(Struct, frozen=True, kw_only=True):
-    """What the API says to a bundle."""
+    """The API's response to a submitted bundle."""
 
     results: tuple[Result, ...]
     status: int
 
 
 class Desk:
-    """State, database and keys in one place; the API and the loops come here."""
+    """Owns the hub's state, database and keys; the API and all loops go through it."""
 
     def __init__(
-        self, me: Identity, archive: Archive, clock: Clock, certificate_for: float
+        self,
+        hub_keys: Identity,
+        database: Archive,
+        clock: Clock,
+        certificate_for: float,
     ) -> None:
-        """``certificate_for`` is the life of a device's certificate in seconds."""
-        self.identity = me
-        self.archive = archive
+        """``certificate_for`` is the lifetime of device certificates, in seconds."""
+        self.identity = hub_keys
+        self.archive = database
         self.clock = clock
         self.backlog = Backlog()
         self.agenda = Agenda()
         self.changes = Changes()
         self.alerts = Alerts()
-        """What is wrong now, as `hub.alerts` found it last."""
+        """The current alerts, as last evaluated by `hub.alerts`."""
         self.hubs: tuple[HubRow, ...] = ()
-        """Those that share a database, as `hub.leadership` found them last."""
+        """The hubs that share the database, as last seen by `hub.leader_election`."""
         self.calls = Mailboxes()
         self.adopted = asyncio.Event()
         self.replaced = asyncio.Event()
-        """Set when this hub has to start anew, as the one that its fleet had lost."""
-        self.state = restore(me.key.public, Disk(meta={}))
-        self._office = Office(identity=me, life=certificate_for)
-        self._retrieval = Retrieval(self.agenda, self.changes, self.tell)
+        """Set when this hub must restart with the keys of the lost hub it replaces."""
+        self.state = restore(hub_keys.key.public, Disk(meta={}))
+        self._issuer = Office(identity=hub_keys, life=certificate_for)
+        self._recovery = Retrieval(self.agenda, self.changes, self.tell)
         self.history = History()
         self.traffic = Traffic(since=clock())
-        self._hearing = Hearing(
+        self._handler = Hearing(
             counters=self.backlog.counters, history=self.history, traffic=self.traffic
         )
         self._lock = asyncio.Lock()
         self._is_stale = True
-        self._read_for = 0.0
+        self._reload_time = 0.0
         self._failed: tuple[float, str] | None = None
-        """When the last change could not be written, and why."""
+        """When the last commit failed, and why."""
         self._meta: dict[str, str] = {}
-        self._news: list[News] = []
-        """What the decision that is being written changes; told when it is written."""
+        self._pending_events: list[News] = []
+        """The current decision's events, emitted once it is committed."""
 
-    async def open(self, known: State | None = None) -> None:
-        """Read the database, unless all of it is ``known``: a follower read along."""
-        if known is not None:
+    async def open(self, preloaded: State | None = None) -> None:
+        """Load the state from the database, unless a follower ``preloaded`` it."""
+        if preloaded is not None:
             self._meta = await self.archive.meta()
-            self.state, self._is_stale = known, False
+            self.state, self._is_stale = preloaded, False
         async with self._writing():
             pass
         for stream in self.state.damaged:
-            problem = f"cannot believe the stored {stream}: it is damaged; passed over"
+            problem = f"ignoring the stored {stream}: it is damaged"
             self.tell("damaged", stream, problem)
         self._after_trust()
 
     async def post(
         self, body: bytes, code: str = "", keys: str = "", certificate: str = ""
     ) -> Answer:
-        """Take in a bundle; raise `StoreError` if nothing of it could be stored.
+        """Process a submitted bundle; raise `StoreError` if it cannot be stored.
 
-        ``code`` adopts this hub; ``keys`` are a lost hub's, which it then becomes.
-        ``certificate`` says that a device which this hub does not know is a member.
+        ``code`` is the one-time adoption code, and ``keys`` are those of a lost hub to
+        replace. ``certificate`` proves that a device unknown to this hub is enrolled.
         """
         try:
             envelopes = envelope.unbundle(body)
         except WireError as error:
-            return self._answer(Refused(reason="malformed", problem=str(error)))
+            return self._refuse(Refused(reason="malformed", problem=str(error)))
         async with self._writing():
             if self.state.ledger.trust is None:
-                offer = Offer(envelopes=envelopes, code=code, now=self.clock())
-                return await (self._become(offer, keys) if keys else self._adopt(offer))
-            return await self._take(envelopes, certificate)
+                request = Offer(envelopes=envelopes, code=code, now=self.clock())
+                return await (
+                    self._replace_lost_hub(request, keys)
+                    if keys
+                    else self._adopt(request)
+                )
+            return await self._accept_bundle(envelopes, certificate)
 
     @property
     def code(self) -> str:
-        """Return the one-time code that adopts this hub, "" for none."""
+        """Return the one-time code for adopting this hub, or "" if there is none."""
         return self._meta.get(adoption.CODE, "")
 
     @property
     def box(self) -> str:
-        """Return this hub's keys, sealed to root, until root has signed them."""
+        """Return this hub's keys sealed to root, or "" once root has signed them."""
         trust = self.state.ledger.trust
         if trust is None or not self.state.is_adopted or hubkeys.is_in(trust.ca):
             return ""
@@ -149,55 +157,55 @@ class Desk:
 
     @property
     def returns(self) -> Mapping[str, int]:
-        """Return how often each device came back since the hub started, by name."""
-        return self._hearing.returns
+        """Return how often each device reconnected since the hub started, by name."""
+        return self._handler.returns
 
     def kept(self, key: str) -> str:
-        """Return one of the hub's own few values, "" for none."""
+        """Return a value from the meta table, or "" if it is absent."""
         return self._meta.get(key, "")
 
     def hear(self, message: Message) -> None:
-        """Take in what a device says over MQTT."""
-        effects = self._hearing.receive(self.state, message, self.clock())
-        self._follow(effects)
+        """Handle an MQTT message from a device."""
+        effects = self._handler.receive(self.state, message, self.clock())
+        self._apply_effects(effects)
 
     async def hand_in(self, message: Message) -> None:
-        """Take in what a device was asked for after this hub lost it."""
+        """Accept the lost documents that a device returns on the hub's request."""
         async with self._writing():
             now = self.clock()
             sender = restoring.sender(self.state, message)
-            found = restoring.unbundled(message.payload)
-            if sender is None or not found:
+            envelopes = restoring.unbundled(message.payload)
+            if sender is None or not envelopes:
                 self.backlog.counters["documents: not-asked"] += 1
                 return
-            taken = submitted.take_back(self.state, found, sender.node, now)
-            named = recovery.holdings(taken.assignments, self.state.holdings)
-            self.state.holdings.update(named)
-            batch = replace(_batch(None, (), now, taken.accepted), holdings=named)
+            bundle = submitted.take_back(self.state, envelopes, sender.node, now)
+            owners = recovery.holdings(bundle.assignments, self.state.holdings)
+            self.state.holdings.update(owners)
+            batch = replace(_batch(None, (), now, bundle.accepted), holdings=owners)
             await self.archive.commit(batch)
-            if taken.accepted:
+            if bundle.accepted:
                 self.state.recovery.extend(sender.device, now)
-        self._announce((), taken)
-        for refused in taken.all_refused:
+        self._after_commit((), bundle)
+        for refused in bundle.all_refused:
             self.backlog.refuse(refused, now)
-        report = self._retrieval.came(self.state, sender, found, now)
+        report = self._recovery.came(self.state, sender, envelopes, now)
         if report is not None:
             self.hear(report)
 
     async def decide(self) -> None:
-        """Look at the whole fleet, and sign and store what should change."""
+        """Make a scheduling decision, then sign and store the changes."""
         async with self._writing():
             now = self.clock()
-            self._retrieval.settle(self.state, now)
+            self._recovery.settle(self.state, now)
             if self.state.recovery.is_asking:
                 return
-            made = decision.decide(self.state, now)
-            signed = self._sign(made)
-            await self.archive.commit(_batch(made, signed, now))
-        self._announce(signed)
+            decided = decision.decide(self.state, now)
+            signed = self._sign(decided)
+            await self.archive.commit(_batch(decided, signed, now))
+        self._after_commit(signed)
 
     async def beacon(self) -> None:
-        """Say that what was published is fresh."""
+        """Sign, store and queue a beacon, which proves the published state fresh."""
         if not self.state.is_adopted or self.state.recovery.is_asking:
             return
         async with self._writing():
@@ -209,8 +217,8 @@ class Desk:
         self.agenda.publish_fleet()
 
     async def flush(self) -> None:
-        """Write down what devices said, and what was told, since the last time."""
-        async with self._turn():
+        """Write the buffered reports and events to the database."""
+        async with self._locked():
             batch = self.backlog.take()
             try:
                 await self.archive.commit(batch)
@@ -222,8 +230,8 @@ class Desk:
             self.changes.notify()
 
     async def keep(self, key: str, change: Callable[[str], str]) -> None:
-        """Write down what ``change`` makes of a value, unless it raises."""
-        async with self._turn():
+        """Store ``change(value)`` in the meta table, unless ``change`` raises."""
+        async with self._locked():
             value = change(self.kept(key))
             await self.archive.commit(Batch(meta={key: value}))
             self._meta[key] = value
@@ -231,60 +239,60 @@ class Desk:
 
     @asynccontextmanager
     async def settled(self) -> AsyncIterator[State]:
-        """Give the state at a moment when all of it is written; keep it short."""
-        async with self._turn():
+        """Yield the state while no write is in progress; keep the block short."""
+        async with self._locked():
             yield self.state
 
     async def roll_back(self) -> None:
-        """Drop from memory what a failed commit left there, if there was one."""
+        """Discard any in-memory changes that a failed commit left behind."""
         if self._is_stale:
-            async with self._turn():
+            async with self._locked():
                 pass
 
     def tell(self, kind: str, subject: str, text: str, **parts: Unpack[Parts]) -> None:
-        """Remember an event; it is written with the next flush."""
+        """Emit an event; it is written with the next flush."""
         self.backlog.tell(kind, subject, text, self.clock(), **parts)
 
     @asynccontextmanager
-    async def _turn(self) -> AsyncIterator[None]:
-        """Wait until nobody writes, with a memory that is what the database says."""
+    async def _locked(self) -> AsyncIterator[None]:
+        """Take the write lock, reloading the state if it is stale."""
         async with self._lock:
             if self._is_stale:
-                await self._read()
+                await self._reload()
             yield
 
     @asynccontextmanager
     async def _writing(self) -> AsyncIterator[None]:
-        """Take a turn that changes memory before it is written."""
-        async with self._turn():
+        """Take the lock for a change that updates memory before it is committed."""
+        async with self._locked():
             if self._failed:
                 at, why = self._failed
-                if 0 <= self.clock() - at < REST * self._read_for:
+                if 0 <= self.clock() - at < REST * self._reload_time:
                     raise StoreError(why)
             try:
                 yield
             except BaseException as error:
-                self._is_stale, self._news = True, []
+                self._is_stale, self._pending_events = True, []
                 if isinstance(error, StoreError):
                     self._failed = self.clock(), str(error)
                 raise
 
-    async def _read(self) -> None:
-        """Make memory anew from the database, and what is not written yet."""
-        began = self.clock()
-        disk = await self.archive.read()
-        reports = {row.device: row for row in disk.reports} | self.backlog.reports
+    async def _reload(self) -> None:
+        """Rebuild the state from the database and the unwritten reports."""
+        started = self.clock()
+        stored = await self.archive.read()
+        reports = {row.device: row for row in stored.reports} | self.backlog.reports
         before = self.state
         self.state = restore(
             self.identity.key.public,
             Disk(
-                meta=disk.meta,
-                documents=disk.documents,
+                meta=stored.meta,
+                documents=stored.documents,
                 reports=reports.values(),
-                holdings=disk.holdings,
-                certificates=disk.certificates,
-                rollouts=disk.rollouts,
-                evidence=disk.evidence,
+                holdings=stored.holdings,
+                certificates=stored.certificates,
+                rollouts=stored.rollouts,
+                evidence=stored.evidence,
             ),
         )
         self.state.presence = before.presence
@@ -295,109 +303,115 @@ class Desk:
         self.state.passing = before.passing
         self.state.recovery = before.recovery
         self.state.beats = before.beats
-        self._meta = dict(disk.meta)
-        self._is_stale, self._read_for = False, self.clock() - began
-        # Rollouts are not in memory before they are looked at again.
+        self._meta = dict(stored.meta)
+        self._is_stale, self._reload_time = False, self.clock() - started
+        # Rollout states are only rebuilt by the next decision.
         self.agenda.to_decide.set()
 
-    async def _take(self, envelopes: Sequence[bytes], certificate: str) -> Answer:
+    async def _accept_bundle(
+        self, envelopes: Sequence[bytes], certificate: str
+    ) -> Answer:
         now = self.clock()
         bearer = certificates.bearer(certificate, self.state) if certificate else None
-        taken = submitted.take(self.state, envelopes, now, bearer)
-        results, issued = self._office.certify(self.state, taken, now)
-        is_due = taken.is_moving and not self.state.recovery.is_asking
-        made = decision.decide(self.state, now) if is_due else None
-        signed = self._sign(made) if made else ()
-        batch = _batch(made, signed, now, taken.accepted, issued)
-        if taken.is_viewing:
+        bundle = submitted.take(self.state, envelopes, now, bearer)
+        results, issued = self._issuer.certify(self.state, bundle, now)
+        is_due = bundle.is_moving and not self.state.recovery.is_asking
+        decided = decision.decide(self.state, now) if is_due else None
+        signed = self._sign(decided) if decided else ()
+        batch = _batch(decided, signed, now, bundle.accepted, issued)
+        if bundle.is_viewing:
             meta = self.state.viewers.encode_signers(self.state.issued)
             batch = replace(batch, meta=meta)
         await self.archive.commit(batch)
         self._meta.update(batch.meta)
-        if taken.refused:
-            self.backlog.refuse(taken.refused, now)
-        self._announce(signed, taken)
-        return Answer(results=results, status=submitted.status(taken.refused))
+        if bundle.refused:
+            self.backlog.refuse(bundle.refused, now)
+        self._after_commit(signed, bundle)
+        return Answer(results=results, status=submitted.status(bundle.refused))
 
-    async def _adopt(self, offer: Offer) -> Answer:
+    async def _adopt(self, request: Offer) -> Answer:
         hub = adoption.Hub(
             key=self.identity.key.public,
             ca=self.identity.ca_pem.decode(),
             meta=self._meta,
         )
-        adopted = adoption.adopt(offer, hub)
+        adopted = adoption.adopt(request, hub)
         if isinstance(adopted, Refused):
-            return self._answer(adopted)
-        await self.archive.commit(_founding(adopted, offer.now))
-        await self._read()
-        self._announce((), Taken(verdicts=adopted.chain))
-        return _welcome(adopted)
+            return self._refuse(adopted)
+        await self.archive.commit(_adoption_batch(adopted, request.now))
+        await self._reload()
+        self._after_commit((), Taken(verdicts=adopted.chain))
+        return _adoption_response(adopted)
 
-    async def _become(self, offer: Offer, text: str) -> Answer:
-        """Be adopted as a hub that was lost; the next start has its keys."""
+    async def _replace_lost_hub(self, request: Offer, text: str) -> Answer:
+        """Adopt this hub as a lost hub's replacement; it restarts with those keys."""
         try:
             keys = hubkeys.parse(text)
             hub = adoption.Hub(key=keys.public, ca="", meta=self._meta)
-            adopted = adoption.adopt(offer, hub)
+            adopted = adoption.adopt(request, hub)
             if isinstance(adopted, Refused):
-                return self._answer(adopted)
+                return self._refuse(adopted)
             ca = hubkeys.certificate(adopted.ca)
             identity.check(keys, ca)
         except (TrustError, ConfigError) as error:
-            return self._answer(Refused(reason="not-authorised", problem=str(error)))
-        found = _founding(adopted, offer.now)
-        told = {adoption.KEYS: text, adoption.CA: ca}
-        await self.archive.commit(replace(found, meta={**found.meta, **told}))
+            return self._refuse(Refused(reason="not-authorised", problem=str(error)))
+        batch = _adoption_batch(adopted, request.now)
+        meta = {adoption.KEYS: text, adoption.CA: ca}
+        await self.archive.commit(replace(batch, meta={**batch.meta, **meta}))
         self._is_stale = True
         self.replaced.set()
-        return _welcome(adopted)
+        return _adoption_response(adopted)
 
-    def _sign(self, made: Decision) -> tuple[Signed, ...]:
-        """Sign what was decided, and believe it."""
+    def _sign(self, decided: Decision) -> tuple[Signed, ...]:
+        """Sign a decision's documents and apply it to the state."""
         key = self.identity.key
-        self._news = [*decision_events.scaled(self.state, made, self.clock())]
-        self._news += decision_events.of(self.state, made)
+        self._pending_events = [
+            *decision_events.scaled(self.state, decided, self.clock())
+        ]
+        self._pending_events += decision_events.of(self.state, decided)
         evidence = self.state.evidence
-        signed = tuple(decision.sign(each, key) for each in made.documents)
-        decision.apply(self.state, made, signed)
+        signed = tuple(decision.sign(each, key) for each in decided.documents)
+        decision.apply(self.state, decided, signed)
         if evidence != self.state.evidence:
-            self.agenda.publish(*under_way.lagging(made.courses.values()))
+            self.agenda.publish(*under_way.lagging(decided.courses.values()))
         return signed
 
-    def _announce(self, signed: Sequence[Signed], taken: Taken | None = None) -> None:
-        """Set going what follows from a commit."""
-        documents_taken = [each.document for each in taken.accepted] if taken else []
-        self._tell(decision_events.accepted(self.state.ledger, documents_taken))
-        self._tell(self._news)
-        self._news = []
-        if taken:
-            self._after(taken)
+    def _after_commit(
+        self, signed: Sequence[Signed], bundle: Taken | None = None
+    ) -> None:
+        """Emit the events and queue the work that follow from a commit."""
+        accepted = [each.document for each in bundle.accepted] if bundle else []
+        self._emit_all(decision_events.accepted(self.state.ledger, accepted))
+        self._emit_all(self._pending_events)
+        self._pending_events = []
+        if bundle:
+            self._after_bundle(bundle)
         if signed:
-            self._announce_own([each.document for each in signed])
-        if signed or documents_taken:
+            self._publish_signed([each.document for each in signed])
+        if signed or accepted:
             self.changes.notify()
 
-    def _announce_own(self, own: Sequence[Document]) -> None:
-        nodes = [each.node for each in own if isinstance(each, Assignment)]
+    def _publish_signed(self, documents: Sequence[Document]) -> None:
+        nodes = [each.node for each in documents if isinstance(each, Assignment)]
         self.agenda.publish(*nodes)
-        for plan in (each for each in own if isinstance(each, Plan)):
+        for plan in (each for each in documents if isinstance(each, Plan)):
             self.agenda.publish(*(each.name for each in plan.members))
-        self._tell(decision_events.signed(own))
+        self._emit_all(decision_events.signed(documents))
 
-    def _tell(self, news: Iterable[News]) -> None:
-        for each in news:
-            self.tell(each.kind, each.subject, each.text, **each.parts)
+    def _emit_all(self, events: Iterable[News]) -> None:
+        for event in events:
+            self.tell(event.kind, event.subject, event.text, **event.parts)
 
-    def _after(self, taken: Taken) -> None:
-        """Look again at what accepted documents touch."""
-        self.agenda.publish(*submitted.touched(taken, self.state))
-        if taken.is_joining:
+    def _after_bundle(self, bundle: Taken) -> None:
+        """Queue the work that the accepted documents require."""
+        self.agenda.publish(*submitted.touched(bundle, self.state))
+        if bundle.is_joining:
             self.agenda.to_decide.set()
-        if taken.is_revoking:
+        if bundle.is_revoking:
             self.agenda.publish_fleet()
-        if taken.is_revoking or taken.is_viewing:
+        if bundle.is_revoking or bundle.is_viewing:
             self.agenda.to_admit.set()
-        if taken.is_founding:
+        if bundle.is_founding:
             self._after_trust()
 
     def _after_trust(self) -> None:
@@ -408,7 +422,7 @@ class Desk:
         if self.state.is_adopted:
             self.adopted.set()
 
-    def _follow(self, effects: Effects) -> None:
+    def _apply_effects(self, effects: Effects) -> None:
         if effects.node:
             self.agenda.publish(effects.node)
         if effects.connected:
@@ -423,40 +437,40 @@ class Desk:
         if effects.intruder:
             self.agenda.intruded(effects.intruder)
         self.backlog.events.extend(effects.events)
-        self._retrieval.look(self.state)
+        self._recovery.look(self.state)
         if effects.is_change:
             self.changes.notify()
 
-    def _answer(self, refused: Refused) -> Answer:
+    def _refuse(self, refused: Refused) -> Answer:
         self.backlog.refuse(refused, self.clock())
         status = submitted.status(refused)
         return Answer(results=(submitted.result(refused),), status=status)
 
 
 def _batch(
-    made: Decision | None,
+    decided: Decision | None,
     signed: Iterable[Signed],
     now: float,
     accepted: Iterable[Accepted] = (),
     issued: tuple[Issued, ...] = (),
 ) -> Batch:
-    """Return one transaction for documents and what was decided because of them."""
-    taken = tuple(records.stored(each, now) for each in accepted)
+    """Return one transaction with the documents and the resulting decision."""
+    rows = tuple(records.stored(each, now) for each in accepted)
     return Batch(
-        documents=(*taken, *(_stored(each, now) for each in signed)),
-        holdings=made.plan.holdings if made else {},
-        rollouts=made.rollouts if made else {},
-        evidence=made.new_evidence if made else {},
+        documents=(*rows, *(_stored(each, now) for each in signed)),
+        holdings=decided.plan.holdings if decided else {},
+        rollouts=decided.rollouts if decided else {},
+        evidence=decided.new_evidence if decided else {},
         certificates=issued,
     )
 
 
-def _welcome(adopted: Adopted) -> Answer:
+def _adoption_response(adopted: Adopted) -> Answer:
     results = tuple(submitted.result(each) for each in adopted.chain)
     return Answer(results=results, status=200)
 
 
-def _founding(adopted: Adopted, now: float) -> Batch:
+def _adoption_batch(adopted: Adopted, now: float) -> Batch:
     chain = tuple(records.stored(each, now) for each in adopted.chain)
     return Batch(documents=chain, meta=adopted.meta)
 

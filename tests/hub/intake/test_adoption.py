@@ -64,7 +64,7 @@ def test_another_root_is_refused_even_with_the_code() -> None:
     document = builders.trusted(root=other, ca=CA)
     meta = {CODE: "secret", ROOT: root_fingerprint()}
     refused = adopt(signed(document, STRANGER), meta=meta)
-    assert f"its root is {fingerprint(other)}" in problem(refused)
+    assert f"root is {fingerprint(other)}" in problem(refused)
 
 
 def test_a_chain_may_come_whole_and_ends_with_this_hub() -> None:
@@ -99,7 +99,7 @@ def test_only_trust_adopts() -> None:
     """Everything else has to wait."""
     assert "edgectl hub adopt" in problem(adopt(signed(builders.deployment())))
     mixed = adopt(trust(), signed(builders.voucher()))
-    assert "trust documents alone" in problem(mixed)
+    assert "only trust documents" in problem(mixed)
 
 
 @pytest.mark.parametrize("envelopes", [(), (b"",), (b"{}",)])

@@ -29,7 +29,7 @@ def test_a_replica_is_told_with_its_device_rule_and_order():
     """That is what `edgectl why` answers with."""
     (told,) = news(state(signed(WEB)), "placed")
     assert told.subject == "web/web.1"
-    assert told.text == "goes to n1: fewest replicas among the devices"
+    assert told.text == "scheduled on n1: fewest replicas among the devices"
     assert (told.parts["node"], told.parts["term"]) == ("n1", 1)
     assert told.parts["cause"] == "deployment/web 1"
 
@@ -50,7 +50,7 @@ def test_a_move_says_who_had_it_and_why_it_left():
     take(made, builders.node(N1, version=2, scheduling="drained"))
     (told,) = news(made, "placed")
     assert (told.parts["peer"], told.parts["node"]) == ("n1", "n2")
-    assert told.text == "goes to n2: n1 is drained"
+    assert told.text == "scheduled on n2: n1 is drained"
 
 
 def test_what_finds_no_place_is_told_once():
@@ -88,8 +88,8 @@ def test_how_two_sites_reach_each_other_is_told_once():
     there = replace(here, site="lab", doors=(replace(door, site="home"),))
     (told,) = decision_events.ways(ledger, [here, there])
     assert (told.subject, told.parts["peer"]) == ("home", "n2")
-    assert told.text == "reaches site lab from n1, which meets n2 at the relay"
+    assert told.text == "linked to site lab via the relay (gateways n1 and n2)"
     ledger.others[type(here)] = {"home": here}
     assert list(decision_events.ways(ledger, [here])) == []
     (told,) = decision_events.ways(ledger, [replace(here, doors=())])
-    assert told.text.startswith("reaches site lab no more")
+    assert told.text.startswith("no longer linked to site lab")

@@ -61,7 +61,7 @@ def test_who_is_reached_another_way_is_told():
     away = builders.report(device, address="10.0.0.3", passed_on=True)
     (told,) = device_events.path(before, away, "shop", NOW)
     assert (told.kind, told.subject, told.site) == ("path", "n1", "shop")
-    moved = "is at 10.0.0.3 now, not at 10.0.0.2"
-    assert told.text == f"{moved} and reaches the hub through a neighbour now"
+    moved = "changed address from 10.0.0.2 to 10.0.0.3"
+    assert told.text == f"{moved} and now reaches the hub through a neighbour"
     (back,) = device_events.path(away, before, "shop", NOW)
-    assert back.text.endswith("reaches the hub by itself now")
+    assert back.text.endswith("now reaches the hub directly")

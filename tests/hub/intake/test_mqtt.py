@@ -302,7 +302,7 @@ def test_a_gap_in_a_device_s_events_is_marked(ear: Ear) -> None:
     ear.now += 1 / mqtt.EVENT_RATE.per_second
     gap, _ = ear.hear("n1/event", event()).events
     assert (gap.kind, gap.subject) == ("cut", "n1")
-    assert gap.text.startswith("3 events not kept")
+    assert gap.text.startswith("3 events dropped")
 
 
 @pytest.mark.parametrize("leaf", ["n9/report", "n1/telemetry/x", "N!/report", "n1"])
