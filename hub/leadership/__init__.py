@@ -1,1 +1,1 @@
-"""Open this to change which of several hubs leads, and what the others do."""
+"""Leader election between hubs that share a PostgreSQL database (high availability)."""

@@ -1,9 +1,9 @@
-"""How a hub at a shared database follows, and then leads.
+"""Leader election: a hub follows until it gets the database lock, then leads.
 
-- Its port is open while it reaches the database, whatever its role: callers of a hub
-  that knows nothing go to the next address.
-- A follower that loses the database waits for it. A leader ends, and is started again
-  as a follower: nothing that it had in memory is used any more.
+- Its port is open whenever it can reach the database, whatever its role. Otherwise it
+  is closed, so that clients try the next address.
+- A follower that loses the database waits for it. A leader exits and is restarted as a
+  follower, so nothing from its memory is used again.
 """
 
 import asyncio
@@ -34,15 +34,15 @@ from hub.store.state import LEADS_SINCE, TERM, TERM_MAX, State
 from netmesh import addresses, netlink
 
 AGAIN_AFTER = 0.5
-"""Seconds between tries to reach the database."""
+"""Seconds between attempts to reach the database."""
 READ_EVERY = 2.0
-NOBODY = "waits for the lock; no hub of this database user has it"
+NOBODY = "waiting for the leader lock; no hub of this database user holds it"
 Say = Callable[[str], None]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Mandate:
-    """What a hub has when it begins to lead."""
+    """The resources that a newly elected leader starts with."""
 
     store: Store
     state: State
@@ -50,17 +50,17 @@ class Mandate:
     pulse: Pulse
 
     def is_hub(self, address: str) -> bool:
-        """Return whether one of the hubs that the database names has an address."""
-        places = (settings.place(each.address, 0) for each in self.pulse.seats)
-        return any(each.host == proxy.plain(address) for each in places)
+        """Return whether an address belongs to a hub connected to the database."""
+        peers = (settings.place(each.address, 0) for each in self.pulse.seats)
+        return any(each.host == proxy.plain(address) for each in peers)
 
-    async def tell(self, desk: Desk) -> None:
-        """Have the desk know who leads and follows, until cancelled."""
-        meta = {key: desk.kept(key) for key in (TERM, LEADS_SINCE)}
+    async def tell(self, writer: Desk) -> None:
+        """Keep the writer's list of hubs current and emit events, until cancelled."""
+        meta = {key: writer.kept(key) for key in (TERM, LEADS_SINCE)}
         while True:
-            before, desk.hubs = desk.hubs, seats.rows(self.pulse.seats, meta)
-            for address, text in seats.news(before, desk.hubs):
-                desk.tell("leadership", address, text)
+            before, writer.hubs = writer.hubs, seats.rows(self.pulse.seats, meta)
+            for address, text in seats.news(before, writer.hubs):
+                writer.tell("leadership", address, text)
             await self.pulse.beat()
 
 
@@ -69,131 +69,131 @@ Lead = Callable[[Mandate], Awaitable[bool]]
 
 @dataclass(slots=True, kw_only=True)
 class Candidate:
-    """A hub that follows until it can ``lead``, or is to ``stop``."""
+    """A hub that follows until it is elected and runs ``lead``, or until ``stop``."""
 
     chosen: Settings
     lead: Lead
     check: Callable[[State, float], None]
-    """Raises what would keep it from leading: nobody should count on it then."""
+    """Raises if this hub could not lead, so that it is not counted on as a standby."""
     stop: asyncio.Event
     say: Say
     _has_led: bool = False
-    _said: str = ""
+    _last_message: str = ""
 
     async def run(self) -> bool:
-        """Return what ``lead`` returned, False if it never came to that."""
+        """Return the result of ``lead``, or False if stopped before being elected."""
         while not self.stop.is_set():
             try:
-                return await self._attend()
+                return await self._run_session()
             except* StoreAway as lost:
                 first: BaseException = lost
                 while isinstance(first, BaseExceptionGroup):
                     first = first.exceptions[0]
                 problem = str(first)
             if self._has_led:
-                raise StoreAway(f"cannot lead any more, and ends: {problem}")
-            self._tell(f"waits for its database: {problem}")
+                raise StoreAway(f"lost leadership, exiting: {problem}")
+            self._log_once(f"waiting for the database: {problem}")
             await asyncio.sleep(AGAIN_AFTER)
         return False
 
-    async def _attend(self) -> bool:
-        """Live as long as one connection."""
-        shared, api = opening.server(self.chosen), self.chosen.api
-        with closing(Store(shared)) as store:
-            along = Along(store, self._check(store))
-            own = _own_address(api.host, shared.own_address)
-            with server.bind(api.host, api.port) as listening:
-                seat = f"{settings.bracketed(own)}:{api.port}"
-                shared.sit_down(seat)
-                pulse = Pulse(shared)
-                handing = Handing(pulse, seat, self.say)
-                async with _beside() as tasks:
+    async def _run_session(self) -> bool:
+        """Follow, then lead, for the lifetime of one database connection."""
+        postgres, api = opening.server(self.chosen), self.chosen.api
+        with closing(Store(postgres)) as store:
+            follower = Along(store, self._check(store))
+            host = _own_address(api.host, postgres.own_address)
+            with server.bind(api.host, api.port) as listener:
+                address = f"{settings.bracketed(host)}:{api.port}"
+                postgres.sit_down(address)
+                pulse = Pulse(postgres)
+                forwarder = Handing(pulse, address, self.say)
+                async with _background_tasks() as tasks:
                     tasks.create_task(pulse.run())
-                    tasks.create_task(handing.watch())
-                    door = entrance.accept(listening, tasks, handing.hand_on)
-                    receiving = tasks.create_task(door)
-                    if not await self._follow(along, pulse):
+                    tasks.create_task(forwarder.watch())
+                    accept_loop = entrance.accept(listener, tasks, forwarder.hand_on)
+                    accepting = tasks.create_task(accept_loop)
+                    if not await self._follow(follower, pulse):
                         return False
-                    state = await asyncio.to_thread(self._begin, store, along)
-                    receiving.cancel()
-                    await asyncio.wait({receiving})
-                    handing.is_at_door = False
+                    state = await asyncio.to_thread(self._begin_term, store, follower)
+                    accepting.cancel()
+                    await asyncio.wait({accepting})
+                    forwarder.is_at_door = False
                     return await self.lead(
                         Mandate(
-                            store=store, state=state, listening=listening, pulse=pulse
+                            store=store, state=state, listening=listener, pulse=pulse
                         )
                     )
 
-    async def _follow(self, along: Along, pulse: Pulse) -> bool:
-        """Read along until we have the lock; return False if we are to stop first."""
+    async def _follow(self, follower: Along, pulse: Pulse) -> bool:
+        """Sync state until this hub gets the lock; return False if stopped first."""
         read_at = -READ_EVERY
         while not pulse.has_lock and not self.stop.is_set():
             if time.monotonic() - read_at >= READ_EVERY:
-                self.check(await asyncio.to_thread(along.read_on), time.time())
+                self.check(await asyncio.to_thread(follower.read_on), time.time())
                 read_at, pulse.is_willing = time.monotonic(), True
                 continue
             await pulse.beat()
             leader = seats.leader(pulse.seats)
             if not pulse.has_lock:
-                self._tell(f"follows {leader.address}" if leader else NOBODY)
+                self._log_once(f"following {leader.address}" if leader else NOBODY)
         return not self.stop.is_set()
 
-    def _begin(self, store: Store, along: Along) -> State:
-        """Read the rest, and write down a term above all that there were."""
+    def _begin_term(self, store: Store, follower: Along) -> State:
+        """Load the remaining state and store a term higher than all earlier ones."""
         self._check(store)
-        state = along.whole()
+        state = follower.whole()
         state.term = min(state.term + 1, TERM_MAX)
-        told = {TERM: str(state.term), LEADS_SINCE: str(time.time())}
-        store.commit(Batch(meta={**told, opening.STANDING: opening.LIVE}))
+        meta = {TERM: str(state.term), LEADS_SINCE: str(time.time())}
+        store.commit(Batch(meta={**meta, opening.STANDING: opening.LIVE}))
         self._has_led = True
-        self._tell(f"leads in term {state.term}")
+        self._log_once(f"elected leader in term {state.term}")
         return state
 
     def _check(self, store: Store) -> str:
-        """Return the hub's key; raise `StoreError` for another one's database."""
+        """Return the hub's key; raise `StoreError` if the database is another hub's."""
         store.is_current()
         return check_own(store, self.chosen)
 
-    def _tell(self, text: str) -> None:
-        if text != self._said:
+    def _log_once(self, text: str) -> None:
+        if text != self._last_message:
             self.say(text)
-        self._said = text
+        self._last_message = text
 
 
-def check_own(store: Store, chosen: Settings) -> str:
-    """Return the hub's key; raise `StoreError` unless a shared database is its own."""
-    key, meta = identity.load(chosen.state).key.public, store.meta()
-    if brought := meta.get(adoption.KEYS):  # it may have taken them up already
-        is_taken = hubkeys.parse(brought).public == key
-        meta |= {opening.OWNER: key} if is_taken else {}
+def check_own(store: Store, config: Settings) -> str:
+    """Return the hub's key; raise `StoreError` if the database is another hub's."""
+    key, meta = identity.load(config.state).key.public, store.meta()
+    if restored_keys := meta.get(adoption.KEYS):  # they may be installed already
+        is_installed = hubkeys.parse(restored_keys).public == key
+        meta |= {opening.OWNER: key} if is_installed else {}
     opening.check_own(store.engine.name, meta, key)
     return key
 
 
-class _OverError(Exception):
-    """Ends the tasks of a group."""
+class _CancelGroupError(Exception):
+    """Raised to cancel the tasks of a task group."""
 
 
 @asynccontextmanager
-async def _beside() -> AsyncIterator[asyncio.TaskGroup]:
-    """Give a group whose tasks end with the block."""
+async def _background_tasks() -> AsyncIterator[asyncio.TaskGroup]:
+    """Yield a task group whose tasks are cancelled when the block ends."""
     try:
         async with asyncio.TaskGroup() as tasks:
             yield tasks
-            raise _OverError  # noqa: TRY301 - a group has no other way to end
-    except* _OverError:
+            raise _CancelGroupError  # noqa: TRY301 - a group has no other way to end
+    except* _CancelGroupError:
         pass
 
 
-def _own_address(listens: str, towards_database: str) -> str:
-    """Return where other hubs reach this one; in IPv4 if there is any, as they do."""
-    if listens not in EVERYWHERE:
+def _own_address(listen_host: str, database_side: str) -> str:
+    """Return the address at which other hubs reach this one, preferring IPv4."""
+    if listen_host not in EVERYWHERE:
         try:
-            return proxy.plain(str(socket.getaddrinfo(listens, None)[0][4][0]))
+            return proxy.plain(str(socket.getaddrinfo(listen_host, None)[0][4][0]))
         except (OSError, UnicodeError) as error:
-            advice = "write an address of this machine as `listen`"
-            raise ConfigError(f"cannot listen on {listens!r}; {advice}") from error
-    found = [*addresses.reachable(netlink.machine())]
-    if towards_database and not ip_address(towards_database).is_loopback:
-        found.insert(0, proxy.plain(towards_database))
-    return min(found, key=lambda each: ":" in each, default=settings.LOOPBACK[1])
+            advice = "set `listen` to an address of this machine"
+            raise ConfigError(f"cannot listen on {listen_host!r}; {advice}") from error
+    candidates = [*addresses.reachable(netlink.machine())]
+    if database_side and not ip_address(database_side).is_loopback:
+        candidates.insert(0, proxy.plain(database_side))
+    return min(candidates, key=lambda each: ":" in each, default=settings.LOOPBACK[1])

@@ -1,7 +1,8 @@
-"""What a follower does with its callers: it hands their bytes on to whoever leads.
+"""A follower hub forwards its clients' TCP connections to the leader.
 
-While nobody leads they wait, and if this hub is the next, it hands them on to itself.
-A connection ends with the term of its leader, which may have no power to end it.
+Without a leader, clients wait; if this hub is elected, it forwards them to itself.
+Forwarded connections are closed when the leader changes, because a leader that lost
+power cannot close them.
 """
 
 import asyncio
@@ -18,88 +19,90 @@ from hub.leadership import seats
 from hub.leadership.pulse import Pulse
 
 WAIT_MAX = 30.0
-"""Seconds for which a caller waits for a leader."""
+"""Seconds that a client waits for a leader."""
 TAKEN_WITHIN = 1.0
-"""Seconds until we look again who leads."""
+"""Seconds to wait for the leader to accept before checking again who leads."""
 AGAIN_AFTER = 0.1
 CROWD = Crowd()
 
 
 class Handing:
-    """The callers of one follower; other hubs know it by the address ``seat``."""
+    """Forwards connections to the leader; ``address`` is this hub's own address."""
 
-    def __init__(self, pulse: Pulse, seat: str, say: Callable[[str], None]) -> None:
-        self._say = say
-        self._missed = ""
+    def __init__(self, pulse: Pulse, address: str, log: Callable[[str], None]) -> None:
+        self._log = log
+        self._unreachable_leader = ""
         self.is_at_door = True
-        """Whether it takes this hub's callers, and so would take its own offers."""
-        self._pulse = pulse
-        self._seat = seat
-        self._own = settings.place(seat, settings.API_PORT).host
-        self._shares = Shares(all_max=CROWD.open_max, each_max=CROWD.address_max)
+        """Whether this proxy owns the hub's port, and so must not forward to itself."""
+        self._heartbeat = pulse
+        self._address = address
+        self._host = settings.place(address, settings.API_PORT).host
+        self._quota = Shares(all_max=CROWD.open_max, each_max=CROWD.address_max)
         self._open: set[asyncio.StreamWriter] = set()
         self._leader = ""
 
     async def watch(self) -> None:
-        """End the connections to a hub that leads no more, until cancelled."""
+        """Close forwarded connections whenever the leader changes, until cancelled."""
         while True:
-            await self._pulse.beat()
-            found = seats.leader(self._pulse.seats)
-            before, self._leader = self._leader, found.address if found else ""
-            for each in tuple(self._open) if before != self._leader else ():
-                each.transport.abort()
+            await self._heartbeat.beat()
+            leader = seats.leader(self._heartbeat.seats)
+            before, self._leader = self._leader, leader.address if leader else ""
+            for stream in tuple(self._open) if before != self._leader else ():
+                stream.transport.abort()
 
-    async def hand_on(self, opened: socket.socket, address: str) -> None:
-        """Serve one caller to its end."""
+    async def hand_on(self, accepted: socket.socket, address: str) -> None:
+        """Forward one client connection until it closes."""
         with (
-            opened,
+            accepted,
             suppress(OSError),
-            self._shares.hold(rates.sender(address)) as held,
+            self._quota.hold(rates.sender(address)) as reservation,
         ):
-            if not held.grow(1):
+            if not reservation.grow(1):
                 return
-            said = proxy.line(opened.getpeername(), opened.getsockname())
-            there = await self._wait(said)
-            with closing(there[1]):
-                here = await asyncio.open_connection(sock=opened.dup())
-                opened.close()
-                await self._carry(here, there)
+            header = proxy.line(accepted.getpeername(), accepted.getsockname())
+            upstream = await self._wait_for_leader(header)
+            with closing(upstream[1]):
+                client = await asyncio.open_connection(sock=accepted.dup())
+                accepted.close()
+                await self._pipe(client, upstream)
 
-    async def _wait(self, said: bytes) -> Line:
-        """Return a connection to the leader; raise `TimeoutError`, told once."""
+    async def _wait_for_leader(self, header: bytes) -> Line:
+        """Connect to the leader; raise `TimeoutError`, logged once per leader."""
         try:
             async with asyncio.timeout(WAIT_MAX):
-                while (there := await self._offer(said)) is None:  # noqa: ASYNC110
+                while (upstream := await self._try_connect(header)) is None:  # noqa: ASYNC110
                     await asyncio.sleep(AGAIN_AFTER)
-                return there
+                return upstream
         except TimeoutError:
-            if self._leader not in {"", self._missed}:
-                self._missed = self._leader
-                problem = f"cannot hand callers on from {self._own} to {self._leader}"
-                self._say(f"{problem}: check the firewall, and `listen` of both hubs")
+            if self._leader not in {"", self._unreachable_leader}:
+                self._unreachable_leader = self._leader
+                problem = f"cannot forward clients from {self._host} to {self._leader}"
+                self._log(f"{problem}: check the firewall, and `listen` on both hubs")
             raise
 
-    async def _carry(self, here: Line, there: Line) -> None:
-        ends = {here[1], there[1]}
+    async def _pipe(self, client: Line, upstream: Line) -> None:
+        ends = {client[1], upstream[1]}
         self._open |= ends
         try:
-            await passing.join(here, there)
+            await passing.join(client, upstream)
         finally:
             self._open -= ends
 
-    async def _offer(self, said: bytes) -> Line | None:
-        """Return a connection that the leader took for a caller's, None for not now."""
-        # That address may also be of our last life, whose connection has not ended.
-        if not self._leader or (self.is_at_door and self._leader == self._seat):
+    async def _try_connect(self, header: bytes) -> Line | None:
+        """Return a forwarded connection that the leader accepted, or None to retry."""
+        # The leader may be our own previous process, whose database session lingers.
+        if not self._leader or (self.is_at_door and self._leader == self._address):
             return None
-        at, there = settings.place(self._leader, settings.API_PORT), None
+        leader, upstream = settings.place(self._leader, settings.API_PORT), None
         with suppress(OSError):
             async with asyncio.timeout(TAKEN_WITHIN):
-                own = (self._own, 0)
-                there = await asyncio.open_connection(at.host, at.port, local_addr=own)
-                there[1].write(said)
-                if await there[0].read(1) == proxy.TAKEN:
-                    return there
-        if there is not None:
-            there[1].close()
+                source = (self._host, 0)
+                upstream = await asyncio.open_connection(
+                    leader.host, leader.port, local_addr=source
+                )
+                upstream[1].write(header)
+                if await upstream[0].read(1) == proxy.TAKEN:
+                    return upstream
+        if upstream is not None:
+            upstream[1].close()
         return None

@@ -39,4 +39,4 @@ def test_people_are_told_who_does_what_since_when() -> None:
     assert told == [("a:1 leads in term 4", 50.0), ("b:1 follows", 20.0)]
     hangs = seats.rows([A, replace(B, heard_at=80.0)], meta)
     assert seats.news(found, hangs) == [("b:1", "b:1 is silent")]
-    assert seats.news(found, found[:1]) == [("b:1", "b:1 is gone")]
+    assert seats.news(found, found[:1]) == [("b:1", "b:1 disconnected")]
