@@ -1,1 +1,1 @@
-"""Open this to change who gets what, moves, takeovers, site plans."""
+"""Turns placement into signed documents: assignments and site failover plans."""

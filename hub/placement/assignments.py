@@ -1,18 +1,18 @@
-"""From places to one assignment a node: terms, versions, what is worth signing.
+"""Builds one assignment per device from the placement, with terms and revisions.
 
-- A slot's term rises by one when it moves to another node, and by nothing else. A slot
-  that names its node (`every`) never moves: its term is 1.
-- A replica of a newer deployment keeps slot and term and carries the newer version;
-  under a rollout that of its own turn (`hub.rollouts.under_way`), where it is until
+- A slot's term rises by one when it moves to another device, and only then. A slot
+  bound to a device (`every`) never moves, so its term is 1.
+- A replica of a newer revision keeps its slot and term. In a rollout it gets the
+  revision that the rollout gives it (`hub.rollouts.manager`), and does not move until
   then.
-- Where devices took a slot over, the hub follows: taker and term are theirs
-  (`hub.placement.takeovers`). Moving it afterwards takes a term beyond all that were
-  reported.
-- What would move without a cause stays, whatever placement prefers; a drained node
-  keeps an ``available`` replica for the hand-over (`hub.placement.moves`), and what its
-  neighbours take over themselves (`hub.placement.drains`).
-- A ``strict`` slot belongs to nobody between two nodes (`hub.placement.fencing`).
-- What equals the last signed assignment is not signed again.
+- After a failover among devices, the hub adopts their owner and term
+  (`hub.placement.takeovers`). A later move uses a term above all reported ones.
+- A replica moves only for a cause, whatever placement prefers. A drained device keeps
+  an ``available`` replica during the hand-over (`hub.placement.moves`), and those that
+  its neighbours will take over themselves (`hub.placement.drains`).
+- A ``strict`` slot is unassigned while it moves between devices
+  (`hub.placement.fencing`).
+- An assignment that equals the last signed one is not signed again.
 """
 
 from collections.abc import Container, Iterable, Mapping
@@ -29,247 +29,255 @@ from edge.placement import volumes
 from hub.fleet.devices import Standing
 from hub.placement import companies, fencing, moves
 
-REPLICAS_MAX = 1024  # `edge.documents.Assignment` carries no more
+REPLICAS_MAX = 1024  # the limit of `edge.documents.Assignment`
 
 Before = Mapping[Slot, Mapping[NodeName, ReplicaPlace]]
 
 
 class Holding(Struct, frozen=True, kw_only=True, gc=False):
-    """Who has a slot; ``term`` counts how often it changed hands."""
+    """The device that owns a slot; ``term`` rises with each change of owner."""
 
     node: NodeName
     term: int
 
 
 class Desired(Struct, frozen=True, kw_only=True):
-    """What the operator signed, and what placement made of it."""
+    """The signed deployments, and the devices that placement chose for their slots."""
 
     deployments: Mapping[str, Deployment]
     places: Mapping[Slot, NodeName]
     generation: int
-    """Root's; assignments of an older one count nothing any more."""
+    """Root's generation; assignments from an older one are invalid."""
     term: int = 1
-    """Of the hub that leads."""
+    """The leader hub's term."""
     outranked: frozenset[int] = frozenset()
-    """Terms whose documents are signed again."""
+    """Terms whose documents must be signed again."""
     staged: frozenset[str] = frozenset()
-    """Deployments under a rollout: they move nothing but what they must."""
+    """Deployments that use a rollout; their replicas move only when they must."""
     before: Mapping[str, Deployment] = field(default_factory=dict)
-    """What those come from while they are on their way: it still counts."""
+    """The previous revisions of rollouts in progress, which are still valid."""
     versions: Mapping[Slot, int] = field(default_factory=dict)
-    """Slot under a rollout → the version it gets, 0 for none yet."""
+    """Slot in a rollout → the revision it gets, or 0 for none yet."""
 
 
 class SoFar(Struct, frozen=True, kw_only=True):
-    """What was so far."""
+    """The current assignments, slot owners and device statuses."""
 
     fleet: str
     standings: Mapping[NodeName, Standing]
     last: Mapping[str, Assignment]
     """Device id → the last assignment signed for it."""
     holdings: Mapping[Slot, Holding]
-    """Numbered slots, those without a place now included: terms never go back."""
+    """All numbered slots, including unplaced ones, because terms never decrease."""
     floors: Mapping[str, int] = field(default_factory=dict)
-    """Device id → a sequence number that was used, where ``last`` is lost."""
+    """Device id → a sequence number already used, if ``last`` was lost."""
     taken: Mapping[Slot, tuple[NodeName, ReplicaPlace]] = field(default_factory=dict)
-    """Slots that devices took over, in terms above those of ``holdings``."""
+    """Slots that devices took over, in terms above those in ``slot_owners``."""
     reported: Mapping[Slot, int] = field(default_factory=dict)
-    """The highest term each slot is reported in."""
+    """The highest term reported for each slot."""
     plans: Mapping[str, documents.Plan] = field(default_factory=dict)
     """Site → the last plan signed for it."""
     voters: Mapping[str, Voters] = field(default_factory=dict)
-    """Site → whose grants make a lease there."""
+    """Site → the voters whose quorum grants leases there."""
     left: frozenset[Slot] = frozenset()
-    """Slots of drained nodes that their neighbours take over."""
+    """Slots of drained devices that their neighbours will take over."""
 
 
 class Plan(Struct, frozen=True, kw_only=True):
-    """Assignments to sign, with their sequence numbers, and holdings that changed."""
+    """The assignments to sign, and the slot owners that changed."""
 
     assignments: tuple[Assignment, ...] = ()
     holdings: Mapping[Slot, Holding] = field(default_factory=dict)
     learned: Mapping[Slot, Holding] = field(default_factory=dict)
-    """What devices settled among themselves."""
+    """Ownership changes from failovers that the devices made themselves."""
     waiting: Mapping[Slot, tuple[NodeName, str]] = field(default_factory=dict)
-    """Slots that are not given to the next node yet: which one, and why not."""
+    """Slots withheld from their next device: that device, and the reason."""
     later: Mapping[Slot, NodeName] = field(default_factory=dict)
-    """New slots that wait for their turn in a rollout, and where they will be."""
+    """New slots that a rollout has not reached yet, and their future devices."""
     is_handing_over: bool = False
-    """Whether something waits for what a device will report."""
+    """Whether a move is waiting for a device's report."""
 
 
-def plan(desired: Desired, known: SoFar) -> Plan:
-    """Return what must be signed anew; empty when nothing changed."""
-    learned = _learned(known)
-    before = had(known)
-    so_far = {**known.holdings, **learned}
-    places: Mapping[Slot, NodeName] = _with_cause(desired, known, before, so_far)
-    places = _in_turn(desired, known, before, places)
-    later = {s: node for s, node in places.items() if desired.versions.get(s) == 0}
-    places = {slot: node for slot, node in places.items() if slot not in later}
+def plan(desired: Desired, current: SoFar) -> Plan:
+    """Return the assignments that must be signed; empty if nothing changed."""
+    taken_over = _takeover_owners(current)
+    previous = had(current)
+    known_owners = {**current.holdings, **taken_over}
+    places: Mapping[Slot, NodeName] = _revert_causeless_moves(
+        desired, current, previous, known_owners
+    )
+    places = _hold_for_rollout(desired, current, previous, places)
+    deferred = {s: node for s, node in places.items() if desired.versions.get(s) == 0}
+    places = {slot: node for slot, node in places.items() if slot not in deferred}
     places = _without_renamed(desired, places)
-    waiting = _waiting(desired, known, so_far, places)
+    waiting = _fenced_slots(desired, current, known_owners, places)
     places = {slot: node for slot, node in places.items() if slot not in waiting}
-    holdings = _holdings(places, so_far, known.reported)
-    handed = _handed_over(desired, known, before, places)
-    contents = _contents(desired, places, holdings)
+    owners = _new_owners(places, known_owners, current.reported)
+    lingering = _kept_during_drain(desired, current, previous, places)
+    contents = _replicas_by_node(desired, places, owners)
     contents = {
-        node: [_informed(each, desired, known, before, node) for each in replicas]
+        node: [
+            _with_finished_runs(each, desired, current, previous, node)
+            for each in replicas
+        ]
         for node, replicas in contents.items()
     }
-    for node, place in handed:
+    for node, place in lingering:
         contents.setdefault(node, []).append(place)
     new = {
-        slot: held
-        for slot, held in {**learned, **holdings}.items()
-        if known.holdings.get(slot) != held
+        slot: owner
+        for slot, owner in {**taken_over, **owners}.items()
+        if current.holdings.get(slot) != owner
     }
     return Plan(
-        assignments=tuple(_changed(desired, known, contents)),
+        assignments=tuple(_changed_assignments(desired, current, contents)),
         holdings=new,
-        learned=learned,
+        learned=taken_over,
         waiting=waiting,
-        later=later,
-        is_handing_over=bool(handed or known.left or waiting),
+        later=deferred,
+        is_handing_over=bool(lingering or current.left or waiting),
     )
 
 
-def settle(desired: Desired, known: SoFar) -> dict[Slot, NodeName]:
-    """Return the places with everything that has no cause to move where it is."""
-    so_far = {**known.holdings, **_learned(known)}
-    return _with_cause(desired, known, had(known), so_far)
+def settle(desired: Desired, current: SoFar) -> dict[Slot, NodeName]:
+    """Return the places, leaving replicas where they are unless they must move."""
+    owners = {**current.holdings, **_takeover_owners(current)}
+    return _revert_causeless_moves(desired, current, had(current), owners)
 
 
-def had(known: SoFar) -> Before:
-    """Return which nodes were assigned each slot, or took it; two in a hand-over."""
-    return _before(known.last.values(), known.taken)
+def had(current: SoFar) -> Before:
+    """Return the devices that were assigned or took each slot; two in a hand-over."""
+    return _previous_places(current.last.values(), current.taken)
 
 
 def had_last(
-    known: SoFar, slot: Slot, nodes: Mapping[NodeName, ReplicaPlace]
+    current: SoFar, slot: Slot, nodes: Mapping[NodeName, ReplicaPlace]
 ) -> NodeName:
-    """Return which of the nodes that had a slot holds it."""
-    taken = known.taken.get(slot)
-    return taken[0] if taken else _holder(known.holdings, slot, nodes)
+    """Return which of the devices that had a slot owns it now."""
+    taken = current.taken.get(slot)
+    return taken[0] if taken else _holder(current.holdings, slot, nodes)
 
 
 def holders(
     last: Iterable[Assignment],
-    holdings: Mapping[Slot, Holding],
+    owners: Mapping[Slot, Holding],
     taken: Mapping[Slot, tuple[NodeName, ReplicaPlace]] = MappingProxyType({}),
 ) -> dict[Slot, NodeName]:
-    """Return who holds each slot: who took it over, or was assigned it last."""
-    held = {slot: _holder(holdings, slot, each) for slot, each in _before(last).items()}
-    return held | {slot: node for slot, (node, _) in taken.items()}
+    """Return each slot's owner: the device that took it over or was last assigned."""
+    assigned = {
+        slot: _holder(owners, slot, each)
+        for slot, each in _previous_places(last).items()
+    }
+    return assigned | {slot: node for slot, (node, _) in taken.items()}
 
 
 def former_slots(
-    holdings: Mapping[Slot, Holding], assigned: Container[Slot]
+    owners: Mapping[Slot, Holding], assigned: Container[Slot]
 ) -> dict[NodeName, list[Slot]]:
     """Return, by node, the slots that ran there last and are not assigned now."""
     former: dict[NodeName, list[Slot]] = {}
-    for slot, holding in holdings.items():
+    for slot, owner in owners.items():
         if slot not in assigned:
-            former.setdefault(holding.node, []).append(slot)
+            former.setdefault(owner.node, []).append(slot)
     return {node: sorted(slots) for node, slots in former.items()}
 
 
-def _learned(known: SoFar) -> dict[Slot, Holding]:
+def _takeover_owners(current: SoFar) -> dict[Slot, Holding]:
     return {
         slot: Holding(node=node, term=place.term)
-        for slot, (node, place) in known.taken.items()
+        for slot, (node, place) in current.taken.items()
     }
 
 
-def _before(
+def _previous_places(
     last: Iterable[Assignment],
     taken: Mapping[Slot, tuple[NodeName, ReplicaPlace]] = MappingProxyType({}),
 ) -> Before:
-    """Return which nodes were assigned each slot, or took it; two in a hand-over."""
-    found: dict[Slot, dict[NodeName, ReplicaPlace]] = {}
+    """Return the devices that were assigned or took each slot; two in a hand-over."""
+    places: dict[Slot, dict[NodeName, ReplicaPlace]] = {}
     for assignment in last:
         for place in assignment.replicas:
-            nodes = found.setdefault(Slot(place.slot), {})
+            nodes = places.setdefault(Slot(place.slot), {})
             nodes[NodeName(assignment.node)] = place
     for slot, (node, place) in taken.items():
-        found.setdefault(slot, {})[node] = place
-    return found
+        places.setdefault(slot, {})[node] = place
+    return places
 
 
-def _with_cause(
-    desired: Desired, known: SoFar, before: Before, holdings: Mapping[Slot, Holding]
+def _revert_causeless_moves(
+    desired: Desired, current: SoFar, previous: Before, owners: Mapping[Slot, Holding]
 ) -> dict[Slot, NodeName]:
-    """Return the places, with what would move without a cause put back."""
+    """Return the places, with moves that have no cause reverted."""
     places = dict(desired.places)
-    for slot, nodes in before.items():
-        holder = _holder(holdings, slot, nodes)
+    for slot, nodes in previous.items():
+        holder = _holder(owners, slot, nodes)
         if desired.places.get(slot) == holder:
             continue
-        place, node = nodes[holder], known.standings.get(holder)
-        if slot in known.left or not _may_leave(desired, slot, place, node):
+        place, node = nodes[holder], current.standings.get(holder)
+        if slot in current.left or not _may_leave(desired, slot, place, node):
             places[slot] = holder
-    return _joined(desired, before, holdings, places)
+    return _colocated(desired, previous, owners, places)
 
 
-def _joined(
+def _colocated(
     desired: Desired,
-    before: Before,
-    holdings: Mapping[Slot, Holding],
+    previous: Before,
+    owners: Mapping[Slot, Holding],
     places: Mapping[Slot, NodeName],
 ) -> dict[Slot, NodeName]:
-    """Return the places, with all that shares a device where what stays is."""
-    held = {slot: _holder(holdings, slot, nodes) for slot, nodes in before.items()}
-    return dict(sorted(companies.joined(desired.deployments, places, held).items()))
+    """Return the places, with co-located slots following the one that stays."""
+    current = {slot: _holder(owners, slot, nodes) for slot, nodes in previous.items()}
+    return dict(sorted(companies.joined(desired.deployments, places, current).items()))
 
 
 def _may_leave(
     desired: Desired, slot: Slot, place: ReplicaPlace, node: Standing | None
 ) -> bool:
-    """Return whether there is a cause for a slot to leave a node.
+    """Return whether there is a cause for a slot to leave a device.
 
-    What the newest version has no place for stays until its rollout is over.
+    A slot that the newest revision cannot place stays until the rollout is over.
     """
-    asked = moves.workload_of(desired.deployments, slot)
+    spec = moves.workload_of(desired.deployments, slot)
     is_staged = place.deployment in desired.staged
-    if slot in desired.places and moves.follows_service(asked, slot, node):
+    if slot in desired.places and moves.follows_service(spec, slot, node):
         return True
-    if moves.is_requested(asked, place, desired.places.get(slot)):
+    if moves.is_requested(spec, place, desired.places.get(slot)):
         return True
-    if not moves.has_cause(asked, place, node, is_staged=is_staged):
+    if not moves.has_cause(spec, place, node, is_staged=is_staged):
         return False
     if slot in desired.places:
         return True
-    before = moves.workload_of(desired.before, slot)
-    return moves.has_cause(before, place, node, is_staged=is_staged)
+    old_spec = moves.workload_of(desired.before, slot)
+    return moves.has_cause(old_spec, place, node, is_staged=is_staged)
 
 
-def _in_turn(
+def _hold_for_rollout(
     desired: Desired,
-    known: SoFar,
-    before: Before,
+    current: SoFar,
+    previous: Before,
     places: Mapping[Slot, NodeName],
 ) -> dict[Slot, NodeName]:
-    """Return the places with what waits for its turn in a rollout where it is."""
-    kept = dict(places)
+    """Return the places, keeping slots that a rollout has not reached in place."""
+    result = dict(places)
     for slot in desired.versions.keys() & places.keys():
-        asked = moves.workload_of(desired.deployments, slot)
-        nodes = before.get(slot)
-        if asked is None or not nodes or desired.versions[slot] == asked[0].version:
+        spec = moves.workload_of(desired.deployments, slot)
+        nodes = previous.get(slot)
+        if spec is None or not nodes or desired.versions[slot] == spec[0].version:
             continue
-        holder = had_last(known, slot, nodes)
-        standing = known.standings.get(holder)
-        if standing is not None and not moves.must_leave(standing):
-            kept[slot] = holder
-    return _joined(desired, before, known.holdings, kept)
+        holder = had_last(current, slot, nodes)
+        status = current.standings.get(holder)
+        if status is not None and not moves.must_leave(status):
+            result[slot] = holder
+    return _colocated(desired, previous, current.holdings, result)
 
 
 def _without_renamed(
     desired: Desired, places: Mapping[Slot, NodeName]
 ) -> Mapping[Slot, NodeName]:
-    """Return the places without old slots whose volume a new workload takes up.
+    """Return the places without old slots whose volume a new workload uses.
 
-    A rollout keeps a removed workload until it is done. After a rename, two copies of
-    a database would then write to one volume.
+    A rollout keeps a removed workload until it is done. After a rename, two copies of a
+    database would then write to one volume.
     """
     removed = {
         slot: old[1]
@@ -300,148 +308,156 @@ def _is_absent(workload: Workload, deployment: Deployment | None) -> bool:
     return all(each.name != workload.name for each in others)
 
 
-def _asked(desired: Desired, slot: Slot) -> moves.Asked | None:
-    """Return what a slot belongs to, in the version it gets."""
-    asked = moves.workload_of(desired.deployments, slot) or moves.workload_of(
+def _spec_for(desired: Desired, slot: Slot) -> moves.Asked | None:
+    """Return a slot's deployment and workload, at the revision the slot gets."""
+    spec = moves.workload_of(desired.deployments, slot) or moves.workload_of(
         desired.before, slot
     )
     version = desired.versions.get(slot)
-    if asked is None or version is None:
-        return asked
-    return msgspec.structs.replace(asked[0], version=version), asked[1]
+    if spec is None or version is None:
+        return spec
+    return msgspec.structs.replace(spec[0], version=version), spec[1]
 
 
 def _holder(
-    holdings: Mapping[Slot, Holding],
+    owners: Mapping[Slot, Holding],
     slot: Slot,
     nodes: Mapping[NodeName, ReplicaPlace],
 ) -> NodeName:
-    holding = holdings.get(slot)
-    if holding and holding.node in nodes:
-        return holding.node
+    owner = owners.get(slot)
+    if owner and owner.node in nodes:
+        return owner.node
     return max(nodes, key=lambda node: (nodes[node].term, node))
 
 
-def _holdings(
+def _new_owners(
     places: Mapping[Slot, NodeName],
-    before: Mapping[Slot, Holding],
+    previous: Mapping[Slot, Holding],
     reported: Mapping[Slot, int],
 ) -> dict[Slot, Holding]:
-    """Return the holding of every numbered slot that has a place."""
-    holdings: dict[Slot, Holding] = {}
+    """Return the owner and term of every numbered slot that is placed."""
+    owners: dict[Slot, Holding] = {}
     for slot, node in places.items():
-        held = before.get(slot)
+        owner = previous.get(slot)
         if "@" in slot:
             continue
-        known = max(held.term if held else 0, reported.get(slot, 0))
-        stays = held is not None and held.node == node
-        holdings[slot] = held if held and stays else Holding(node=node, term=known + 1)
-    return holdings
+        highest = max(owner.term if owner else 0, reported.get(slot, 0))
+        stays = owner is not None and owner.node == node
+        owners[slot] = (
+            owner if owner and stays else Holding(node=node, term=highest + 1)
+        )
+    return owners
 
 
-def _waiting(
+def _fenced_slots(
     desired: Desired,
-    known: SoFar,
-    holdings: Mapping[Slot, Holding],
+    current: SoFar,
+    owners: Mapping[Slot, Holding],
     places: Mapping[Slot, NodeName],
 ) -> dict[Slot, tuple[NodeName, str]]:
-    """Return the ``strict`` slots that somebody may still run, and who gets them."""
+    """Return the ``strict`` slots that may still run elsewhere, with their targets."""
     waiting: dict[Slot, tuple[NodeName, str]] = {}
     fences = fencing.FencingInput(
-        standings=known.standings,
-        last=known.last,
-        plans=known.plans,
-        voters=known.voters,
+        standings=current.standings,
+        last=current.last,
+        plans=current.plans,
+        voters=current.voters,
     )
     for slot, node in places.items():
-        held = holdings.get(slot)
-        asked = _asked(desired, slot)
-        is_strict = asked is not None and asked[1].failover == "strict"
-        if held is None or held.node == node or not is_strict:
+        owner = owners.get(slot)
+        spec = _spec_for(desired, slot)
+        is_strict = spec is not None and spec[1].failover == "strict"
+        if owner is None or owner.node == node or not is_strict:
             continue
-        why = fencing.waits_for(fences, slot, held.node, node)
+        why = fencing.waits_for(fences, slot, owner.node, node)
         if why:
             waiting[slot] = (node, why)
     return waiting
 
 
-def _contents(
+def _replicas_by_node(
     desired: Desired,
     places: Mapping[Slot, NodeName],
-    holdings: Mapping[Slot, Holding],
+    owners: Mapping[Slot, Holding],
 ) -> dict[NodeName, list[ReplicaPlace]]:
     contents: dict[NodeName, list[ReplicaPlace]] = {}
     for slot, node in places.items():
-        asked = _asked(desired, slot)
-        if asked is None:
+        spec = _spec_for(desired, slot)
+        if spec is None:
             continue
         place = ReplicaPlace(
             slot=slot,
-            deployment=asked[0].name,
-            workload=asked[1].name,
-            version=asked[0].version,
-            term=holdings[slot].term if slot in holdings else 1,
+            deployment=spec[0].name,
+            workload=spec[1].name,
+            version=spec[0].version,
+            term=owners[slot].term if slot in owners else 1,
         )
         contents.setdefault(node, []).append(place)
     return contents
 
 
-def _informed(
-    place: ReplicaPlace, desired: Desired, known: SoFar, before: Before, node: NodeName
+def _with_finished_runs(
+    place: ReplicaPlace,
+    desired: Desired,
+    current: SoFar,
+    previous: Before,
+    node: NodeName,
 ) -> ReplicaPlace:
-    """Return the place of a job with what is over already, as others report it.
+    """Return a job's place with the runs that other devices report as finished.
 
-    What a device was told stays: no new assignment for each run.
+    A value already sent to a device is kept, to avoid a new assignment for each run.
     """
-    asked = _asked(desired, Slot(place.slot))
-    if asked is None or asked[1].run is None:
+    spec = _spec_for(desired, Slot(place.slot))
+    if spec is None or spec[1].run is None:
         return place
-    nodes = before.get(Slot(place.slot), {})
+    nodes = previous.get(Slot(place.slot), {})
     if node in nodes:
         return msgspec.structs.replace(place, ended=nodes[node].ended)
-    reports = (known.standings[each].heard for each in nodes if each in known.standings)
+    reports = (
+        current.standings[each].heard for each in nodes if each in current.standings
+    )
     ended = (
         status.ended
-        for heard in reports
-        if heard is not None
-        for status in heard.report.replicas
+        for latest in reports
+        if latest is not None
+        for status in latest.report.replicas
         if status.slot == place.slot
     )
     return msgspec.structs.replace(place, ended=max(ended, default=0))
 
 
-def _handed_over(
-    desired: Desired, known: SoFar, before: Before, places: Mapping[Slot, NodeName]
+def _kept_during_drain(
+    desired: Desired, current: SoFar, previous: Before, places: Mapping[Slot, NodeName]
 ) -> list[tuple[NodeName, ReplicaPlace]]:
-    """Return what drained nodes keep until another is healthy."""
-    kept: list[tuple[NodeName, ReplicaPlace]] = []
-    for slot, nodes in sorted(before.items()):
-        goes_to = places.get(slot)
-        taker = known.standings.get(goes_to) if goes_to else None
+    """Return the replicas that drained devices keep until a successor is healthy."""
+    lingering: list[tuple[NodeName, ReplicaPlace]] = []
+    for slot, nodes in sorted(previous.items()):
+        target = places.get(slot)
+        successor = current.standings.get(target) if target else None
         for node, place in sorted(nodes.items()):
-            asked = _asked(desired, slot)
-            standing = known.standings.get(node)
+            spec = _spec_for(desired, slot)
+            status = current.standings.get(node)
             is_staged = place.deployment in desired.staged
-            if goes_to != node and moves.is_kept(
-                asked, place, standing, taker, is_staged=is_staged
+            if target != node and moves.is_kept(
+                spec, place, status, successor, is_staged=is_staged
             ):
-                kept.append((node, place))
-    return kept
+                lingering.append((node, place))
+    return lingering
 
 
-def _changed(
-    desired: Desired, known: SoFar, contents: Mapping[NodeName, list[ReplicaPlace]]
+def _changed_assignments(
+    desired: Desired, current: SoFar, contents: Mapping[NodeName, list[ReplicaPlace]]
 ) -> Iterable[Assignment]:
-    for name, standing in known.standings.items():
-        last = known.last.get(standing.device)
+    for name, status in current.standings.items():
+        last = current.last.get(status.device)
         replicas = _within_limit(contents.get(name, ()), last)
-        if standing.is_revoked or not _differs(last, replicas, desired):
+        if status.is_revoked or not _differs(last, replicas, desired):
             continue
-        floor = known.floors.get(standing.device, 0)
+        floor = current.floors.get(status.device, 0)
         yield Assignment(
-            fleet=known.fleet,
+            fleet=current.fleet,
             node=name,
-            device=standing.device,
+            device=status.device,
             generation=desired.generation,
             term=desired.term,
             seq=max(last.seq if last else 0, floor) + 1,
@@ -452,9 +468,9 @@ def _changed(
 def _within_limit(
     places: Iterable[ReplicaPlace], last: Assignment | None
 ) -> tuple[ReplicaPlace, ...]:
-    """Return what goes into one document; what was there stays before what comes."""
-    before = {each.slot for each in last.replicas} if last else set()
-    ordered = sorted(places, key=lambda each: (each.slot not in before, each.slot))
+    """Limit the replicas to one document, preferring those already assigned."""
+    existing = {each.slot for each in last.replicas} if last else set()
+    ordered = sorted(places, key=lambda each: (each.slot not in existing, each.slot))
     return tuple(sorted(ordered[:REPLICAS_MAX], key=lambda each: each.slot))
 
 
@@ -463,5 +479,5 @@ def _differs(
 ) -> bool:
     if last is None:
         return bool(replicas)
-    is_void = last.generation != desired.generation or last.term in desired.outranked
-    return is_void or last.replicas != replicas
+    is_invalid = last.generation != desired.generation or last.term in desired.outranked
+    return is_invalid or last.replicas != replicas

@@ -1,6 +1,7 @@
-"""Which replicas get another device by new assignments, and by which rule.
+"""Explains which replicas new assignments move, and by which rule.
 
-For people who ask later why something runs where it does.
+The explanations go into events, so that users can find out why a replica runs where it
+does.
 """
 
 from collections.abc import Iterator, Mapping
@@ -17,12 +18,12 @@ from hub.placement.assignments import Plan
 
 
 class Change(Struct, frozen=True, kw_only=True):
-    """A replica that a device did not have before."""
+    """A replica that is newly assigned to a device."""
 
     place: ReplicaPlace
     node: NodeName
     before: NodeName
-    """Who had it, "" for nobody."""
+    """The device that had it, or ""."""
     rule: str
 
 
@@ -32,59 +33,59 @@ def of(
     deployments: Mapping[str, Deployment],
     plan: Plan,
 ) -> Iterator[Change]:
-    """Yield what changes hands, by slot; not what devices settled among themselves."""
+    """Yield the slots that change device, except failovers among devices."""
     new = [
         (place, NodeName(each.node))
         for each in plan.assignments
         for place in each.replicas
         if not _has(last.get(each.device), place) and place.slot not in plan.learned
     ]
-    had = _had(last, {place.slot for place, _ in new}) if new else {}
+    previous = _previous_nodes(last, {place.slot for place, _ in new}) if new else {}
     for place, node in sorted(new, key=lambda each: (each[0].slot, each[1])):
-        before = NodeName(had.get(place.slot, ""))
-        asked = moves.workload_of(deployments, Slot(place.slot))
-        if asked is not None:
-            left = _left(ledger, before, asked[1]) if before else ""
-            rule = left or _rule(asked[1])
+        before = NodeName(previous.get(place.slot, ""))
+        spec = moves.workload_of(deployments, Slot(place.slot))
+        if spec is not None:
+            cause = _eviction_cause(ledger, before, spec[1]) if before else ""
+            rule = cause or _rule(spec[1])
             yield Change(place=place, node=node, before=before, rule=rule)
 
 
-def _had(last: Mapping[str, Assignment], slots: set[str]) -> dict[str, str]:
-    """Return who was assigned these slots."""
-    found = (
+def _previous_nodes(last: Mapping[str, Assignment], slots: set[str]) -> dict[str, str]:
+    """Return the device that each of these slots was assigned to."""
+    pairs = (
         (place.slot, each.node)
         for each in last.values()
         for place in each.replicas
         if place.slot in slots
     )
-    return dict(found)
+    return dict(pairs)
 
 
 def _has(last: Assignment | None, place: ReplicaPlace) -> bool:
     return last is not None and any(each.slot == place.slot for each in last.replicas)
 
 
-def _left(ledger: Ledger, node: NodeName, workload: Workload) -> str:
-    """Return why a replica had to leave a device, "" where only its version changed."""
+def _eviction_cause(ledger: Ledger, node: NodeName, workload: Workload) -> str:
+    """Return why a replica had to leave a device; "" if only its revision changed."""
     device = ledger.names.get(node, "")
-    word, said = ledger.word_on(device), ledger.nodes.get(device)
-    if word is None or ledger.is_revoked(device):
+    info, node_document = ledger.word_on(device), ledger.nodes.get(device)
+    if info is None or ledger.is_revoked(device):
         return f"{node} is revoked"
-    if said is not None and said.scheduling == "drained":
+    if node_document is not None and node_document.scheduling == "drained":
         return f"{node} is drained"
-    why = eligible(workload, site=word.site, labels=word.labels)
+    why = eligible(workload, site=info.site, labels=info.labels)
     return f"{node}: {why}" if why else ""
 
 
 def _rule(workload: Workload) -> str:
-    """Return by which of the operator's words a workload is placed."""
+    """Describe the manifest rule by which a workload is placed."""
     if slot_kinds.is_bound(workload):
         is_all = workload.every == slot_kinds.EVERYWHERE
         return f"runs on every device{'' if is_all else f' with {workload.every}'}"
-    wanted = [f"{key}={value}" for key, value in sorted(workload.require.items())]
+    labels = [f"{key}={value}" for key, value in sorted(workload.require.items())]
     if workload.every:
-        among = f" with {', '.join(wanted)}" if wanted else ""
-        return f"one in each site, fewest replicas among its devices{among}"
-    limits = [*(f"site {site}" for site in sorted(workload.sites)), *wanted]
+        among = f" with {', '.join(labels)}" if labels else ""
+        return f"one per site, fewest replicas among its devices{among}"
+    limits = [*(f"site {site}" for site in sorted(workload.sites)), *labels]
     among = f" of {', '.join(limits)}" if limits else ""
     return f"fewest replicas among the devices{among}"

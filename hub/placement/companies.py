@@ -1,7 +1,7 @@
-"""Workloads that share a device: none of them goes, or is taken over, alone.
+"""Co-location (affinity): workloads that share a device move and fail over together.
 
-What devices say and what waits for its turn is known slot by slot. Here the slots of
-one place follow each other.
+Reports and rollouts work slot by slot; this module makes the slots of a co-location
+group follow each other.
 """
 
 from collections import Counter
@@ -21,53 +21,53 @@ Taken = Mapping[Slot, tuple[NodeName, ReplicaPlace]]
 def joined(
     deployments: Mapping[str, Deployment],
     places: Mapping[Slot, NodeName],
-    held: Mapping[Slot, NodeName],
+    current: Mapping[Slot, NodeName],
 ) -> dict[Slot, NodeName]:
-    """Return the places with those together that belong there.
+    """Return the places, with each co-location group on one device.
 
-    One that stays where it is keeps the others; ``held`` is where each is.
+    A slot that stays on its ``current`` device keeps the rest of its group there.
     """
-    found = dict(places)
-    for slots in _companies(deployments, places):
+    result = dict(places)
+    for slots in _groups(deployments, places):
         if len({places[slot] for slot in slots}) > 1:
-            staying = [s for s in slots if places[s] == held.get(s)] or slots
+            staying = [s for s in slots if places[s] == current.get(s)] or slots
             nodes = Counter(places[slot] for slot in staying)
             node = max(nodes, key=lambda name: (nodes[name], name))
-            found.update(dict.fromkeys(slots, node))
-    return found
+            result.update(dict.fromkeys(slots, node))
+    return result
 
 
 def followed(
     deployments: Mapping[str, Deployment], taken: Taken, terms: Mapping[Slot, int]
 ) -> dict[Slot, tuple[NodeName, ReplicaPlace]]:
-    """Return what was taken over, with what went along; ``terms`` are known so far.
+    """Extend each takeover to its whole group; ``terms`` are the known terms.
 
-    Of two devices that say they have parts of it, the higher term has all.
+    If two devices report parts of a group, the one with the higher term gets all of it.
     """
-    found = dict(taken)
-    for slots in _companies(deployments, taken):
+    result = dict(taken)
+    for slots in _groups(deployments, taken):
         first = max(slots, key=lambda slot: (taken[slot][1].term, slot))
         node, place = taken[first]
-        asked = moves.workload_of(deployments, first)
-        if asked is None:
+        spec = moves.workload_of(deployments, first)
+        if spec is None:
             continue
-        ask = together.ask(*asked, copy=together.number(first))
-        for slot, each in together.slots(ask, first):
+        ask = together.ask(*spec, copy=together.number(first))
+        for slot, member in together.slots(ask, first):
             if slot not in taken or taken[slot][0] != node:
                 term = max(place.term, terms.get(slot, 0) + 1)
-                name = each.workload.name
-                its_own = replace(place, slot=slot, workload=name, term=term)
-                found[slot] = (node, its_own)
-    return found
+                name = member.workload.name
+                member_place = replace(place, slot=slot, workload=name, term=term)
+                result[slot] = (node, member_place)
+    return result
 
 
-def _companies(
+def _groups(
     deployments: Mapping[str, Deployment], slots: Mapping[Slot, object]
 ) -> Iterator[list[Slot]]:
-    """Yield the slots of each device that workloads share."""
+    """Yield the slots of each co-location group."""
     names = {name for name, each in deployments.items() if each.together}
-    found: dict[tuple[str, str], list[Slot]] = {}
+    groups: dict[tuple[str, str], list[Slot]] = {}
     for slot in slots if names else ():
         if (owner := deployment_of(slot)) in names:
-            found.setdefault((owner, together.place(slot)), []).append(slot)
-    yield from found.values()
+            groups.setdefault((owner, together.place(slot)), []).append(slot)
+    yield from groups.values()

@@ -1,11 +1,11 @@
-"""Ways between sites whose workloads call each other.
+"""Chooses the site gateways that link sites whose workloads call each other.
 
-- There is one where a workload may call a service of another site that is open to the
-  fleet (`reach = "fleet"` in its manifest).
-- At each end one device has it, the *door*: the one that had it, while it reports, or
-  else the first by name. The others of its site go through it.
-- Both meet at a port of the relay, on the hub's machine, which stays theirs.
-- An operator says how devices reach that, and which ports it has (`hub.settings`).
+- Two sites are linked if a workload of one may call a service of the other that is
+  exposed to the fleet (`reach = "fleet"` in its manifest).
+- Each end has one gateway device: the previous one while it is online, otherwise the
+  first by name. The site's other devices route through it.
+- The two gateways keep one port of the UDP relay on the hub's machine.
+- The operator configures the relay's address and ports (`hub.settings`).
 """
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -20,158 +20,172 @@ from edge.settings import PORT_MAX
 from hub.fleet.devices import Standing
 
 PORTS_MAX = 1000
-"""Of the relay, UDP."""
+"""UDP ports that the relay may use."""
 Workload = tuple[str, str]
-"""Its deployment and its name."""
+"""A workload's deployment and name."""
 
 
 class Meeting(Struct, frozen=True, kw_only=True):
-    """Where devices of two sites meet."""
+    """The address of the UDP relay that connects site gateways."""
 
     host: str = ""
-    """How they reach the hub's machine, "" for as they reach the hub."""
+    """The relay's host; "" means the host at which devices reach the hub."""
     port: int = 8500
-    """The first of those that it uses."""
+    """The first port of the relay's range."""
 
 
 class Sites(Struct, frozen=True, kw_only=True):
-    """Who is where."""
+    """The devices and workloads of each site, from which gateways are chosen."""
 
     members: Mapping[str, Sequence[Standing]]
-    """Devices of each site, by name."""
+    """The devices of each site, sorted by name."""
     running: Mapping[str, frozenset[Workload]]
-    """What has a replica at each site."""
+    """The workloads that have a replica at each site."""
     numbers: Mapping[str, int]
-    """Device → what tells its containers' addresses from those of others."""
+    """Device id → the number from which its containers' addresses derive."""
     last: Mapping[str, Plan]
     relay: Meeting | None
-    """None where sites have no way to each other."""
+    """None if traffic between sites is off."""
 
 
 def between(
     sites: Sites, deployments: Mapping[str, Deployment]
 ) -> dict[str, tuple[Door, ...]]:
-    """Return the doors of each site that has any."""
-    opened = policy.open_to_fleet(deployments)
-    if not opened or sites.relay is None:
+    """Return the gateway links of each site that has any."""
+    exposed = policy.open_to_fleet(deployments)
+    if not exposed or sites.relay is None:
         return {}
-    found: dict[str, list[Door]] = {}
+    by_site: dict[str, list[Door]] = {}
     first = sites.relay.port
-    every = range(first, min(first + PORTS_MAX, PORT_MAX + 1))
-    ports = {k: v for k, v in _ports(sites.last).items() if v in every}
-    free = sorted(set(every) - set(ports.values()), reverse=True)
-    calls = _calls(sites, deployments, opened)
-    for one, other in sorted({(min(pair), max(pair)) for pair in calls}):
-        is_full = any(len(found.get(e, ())) >= DOORS_MAX for e in (one, other))
-        if is_full or not (free or (one, other) in ports):
+    port_range = range(first, min(first + PORTS_MAX, PORT_MAX + 1))
+    ports = {k: v for k, v in _ports(sites.last).items() if v in port_range}
+    free = sorted(set(port_range) - set(ports.values()), reverse=True)
+    calls = _calls_between_sites(sites, deployments, exposed)
+    for site_a, site_b in sorted({(min(pair), max(pair)) for pair in calls}):
+        is_full = any(len(by_site.get(e, ())) >= DOORS_MAX for e in (site_a, site_b))
+        if is_full or not (free or (site_a, site_b) in ports):
             continue
-        near, far = _door(sites, one, other), _door(sites, other, one)
-        if near is None or far is None:
+        gateway_a, gateway_b = (
+            _choose_gateway(sites, site_a, site_b),
+            _choose_gateway(sites, site_b, site_a),
+        )
+        if gateway_a is None or gateway_b is None:
             continue
-        port = ports.get((one, other)) or free.pop()
-        there, here = calls.get((one, other), ()), calls.get((other, one), ())
-        made = _made(sites, (one, near), (other, far), port, (there, here))
-        for site, door in zip((one, other), made, strict=True):
-            found.setdefault(site, []).append(door)
-    return {site: tuple(doors) for site, doors in found.items()}
+        port = ports.get((site_a, site_b)) or free.pop()
+        outbound, inbound = (
+            calls.get((site_a, site_b), ()),
+            calls.get((site_b, site_a), ()),
+        )
+        ends = _link_ends(
+            sites, (site_a, gateway_a), (site_b, gateway_b), port, (outbound, inbound)
+        )
+        for site, gateway in zip((site_a, site_b), ends, strict=True):
+            by_site.setdefault(site, []).append(gateway)
+    return {site: tuple(gateways) for site, gateways in by_site.items()}
 
 
-def _made(
+def _link_ends(
     sites: Sites,
-    here: tuple[str, Standing],
-    there: tuple[str, Standing],
+    end_a: tuple[str, Standing],
+    end_b: tuple[str, Standing],
     port: int,
     services: tuple[tuple[str, ...], tuple[str, ...]],
 ) -> Iterator[Door]:
-    """Yield both ends of a way."""
-    for own, far, (called, welcome) in (
-        (here, there, services),
-        (there, here, services[::-1]),
+    """Yield the two ends of a link between sites."""
+    for local, remote, (called, allowed) in (
+        (end_a, end_b, services),
+        (end_b, end_a, services[::-1]),
     ):
         yield Door(
-            site=far[0],
-            by=own[1].device,
-            device=far[1].device,
-            number=sites.numbers[far[1].device],
+            site=remote[0],
+            by=local[1].device,
+            device=remote[1].device,
+            number=sites.numbers[remote[1].device],
             relay=sites.relay.host if sites.relay else "",
             port=port,
             services=called,
-            welcome=welcome,
+            welcome=allowed,
         )
 
 
-def _calls(
-    sites: Sites, deployments: Mapping[str, Deployment], opened: frozenset[Workload]
+def _calls_between_sites(
+    sites: Sites, deployments: Mapping[str, Deployment], exposed: frozenset[Workload]
 ) -> dict[tuple[str, str], tuple[str, ...]]:
-    """Return what one site may call at another, where that is anything.
+    """Return (calling site, called site) → the services it may call, if any.
 
-    Sites that run the same are asked about once: 500 of them are 250,000 pairs.
+    Sites with the same workloads are evaluated once: 500 sites are 250,000 pairs.
     """
-    alike: dict[frozenset[Workload], list[str]] = {}
+    groups: dict[frozenset[Workload], list[str]] = {}
     for site in sites.members:
-        alike.setdefault(sites.running.get(site, frozenset()), []).append(site)
-    serving = [names for runs, names in alike.items() if runs & opened]
+        groups.setdefault(sites.running.get(site, frozenset()), []).append(site)
+    serving = [names for runs, names in groups.items() if runs & exposed]
     return {
-        (at, there): services
-        for near, far in product(alike.values(), serving)
-        if (services := _called(sites, deployments, opened, near[0], far[0]))
-        for at, there in product(near, far)
-        if at != there
+        (caller, callee): services
+        for callers, callees in product(groups.values(), serving)
+        if (
+            services := _callable_services(
+                sites, deployments, exposed, callers[0], callees[0]
+            )
+        )
+        for caller, callee in product(callers, callees)
+        if caller != callee
     }
 
 
-def _called(
+def _callable_services(
     sites: Sites,
     deployments: Mapping[str, Deployment],
-    opened: frozenset[Workload],
-    at: str,
-    there: str,
+    exposed: frozenset[Workload],
+    source: str,
+    target: str,
 ) -> tuple[str, ...]:
-    """Return the services at ``there`` that workloads ``at`` a site may call."""
-    answering = opened & sites.running.get(there, frozenset())
-    if not answering:
+    """Return the services at site ``target`` that site ``source`` may call."""
+    offered = exposed & sites.running.get(target, frozenset())
+    if not offered:
         return ()
     reached = (
         each.service
-        for caller in sites.running.get(at, ())
+        for caller in sites.running.get(source, ())
         for each in policy.reached(deployments, *caller)
-        if caller != (each.service.deployment, each.service.workload)  # it is there
+        if caller != (each.service.deployment, each.service.workload)  # served locally
     )
-    names = {e.name for e in reached if (e.deployment, e.workload) in answering}
+    names = {e.name for e in reached if (e.deployment, e.workload) in offered}
     return tuple(sorted(names))
 
 
-def _door(sites: Sites, at: str, there: str) -> Standing | None:
-    """Return the device of a site that has the way to another one, None without any."""
-    last = sites.last.get(at)
+def _choose_gateway(sites: Sites, site: str, remote: str) -> Standing | None:
+    """Return a site's gateway towards another site; None if no device is eligible."""
+    last = sites.last.get(site)
     before = {each.site: each.by for each in last.doors} if last else {}
-    able = [each for each in sites.members[at] if _is_able(each, sites.numbers)]
-    kept = (each for each in able if each.device == before.get(there))
-    return next(kept, able[0] if able else None)
+    eligible = [
+        each for each in sites.members[site] if _is_eligible(each, sites.numbers)
+    ]
+    unchanged = (each for each in eligible if each.device == before.get(remote))
+    return next(unchanged, eligible[0] if eligible else None)
 
 
-def _is_able(standing: Standing, numbers: Mapping[str, int]) -> bool:
-    """Return whether a device can have a way: it has to reach the relay itself."""
-    is_new = standing.schema >= schemas.SINCE[schemas.NUMBERED]
-    is_near = standing.heard is not None and not standing.heard.report.passed_on
-    has_number = bool(numbers.get(standing.device))
-    return is_new and is_near and has_number and standing.is_reporting
+def _is_eligible(status: Standing, numbers: Mapping[str, int]) -> bool:
+    """Return whether a device can be a gateway; it must reach the relay directly."""
+    is_supported = status.schema >= schemas.SINCE[schemas.NUMBERED]
+    is_direct = status.heard is not None and not status.heard.report.passed_on
+    has_number = bool(numbers.get(status.device))
+    return is_supported and is_direct and has_number and status.is_reporting
 
 
 def _ports(last: Mapping[str, Plan]) -> dict[tuple[str, str], int]:
-    """Return the port of each two sites that have one."""
+    """Return the relay port of each pair of linked sites."""
     return {
-        (min(site, door.site), max(site, door.site)): door.port
+        (min(site, gateway.site), max(site, gateway.site)): gateway.port
         for site, plan in last.items()
-        for door in plan.doors
+        for gateway in plan.doors
     }
 
 
 def running(
     places: Iterable[tuple[str, Workload]],
 ) -> dict[str, frozenset[Workload]]:
-    """Return what has a replica at each site, by pairs of a site and a workload."""
-    found: dict[str, set[Workload]] = {}
+    """Group (site, workload) pairs by site."""
+    by_site: dict[str, set[Workload]] = {}
     for site, workload in places:
-        found.setdefault(site, set()).add(workload)
-    return {site: frozenset(each) for site, each in found.items()}
+        by_site.setdefault(site, set()).add(workload)
+    return {site: frozenset(each) for site, each in by_site.items()}

@@ -1,16 +1,16 @@
-"""When a ``strict`` slot may be given to the next node: never two copies.
+"""Fencing: when a ``strict`` slot may move to another device without a split brain.
 
-The voters of a site keep two of its own devices apart. Nobody but the hub keeps two
-sites apart, so between two nodes such a slot belongs to nobody, until:
+A site's voters prevent two copies within the site, but only the hub can prevent copies
+at two sites. So a moving ``strict`` slot stays unassigned until:
 
-- the node before has confirmed the assignment that took it away, and no device but the
-  next one reports more of it than that it waits;
-- and, where the next node is at another site, most voters of the site before hold a
-  plan without the slot: they promise it to none of theirs any more
-  (`node.lease.lease`).
+- the previous device has confirmed the assignment that removes it, and no device but
+  the next one reports it in any state other than waiting;
+- and, if the next device is at another site, a quorum of the previous site's voters
+  holds a plan without the slot, so they grant no more leases for it
+  (`node.lease.protocol`).
 
-A device that was revoked is not waited for: that it runs nothing any more is the
-operator's word. The voters' silence ends what it runs, within one lease.
+The hub does not wait for a revoked device: the operator vouches that it runs nothing.
+The voters ignore it, which stops its replica within one lease.
 """
 
 from collections.abc import Iterable, Mapping
@@ -23,7 +23,7 @@ from hub.fleet.devices import Standing
 
 
 class FencingInput(Struct, frozen=True, kw_only=True):
-    """What the hub signed last, and what devices said since."""
+    """The hub's last signed documents, and the device statuses since."""
 
     standings: Mapping[NodeName, Standing]
     last: Mapping[str, Assignment]
@@ -31,60 +31,58 @@ class FencingInput(Struct, frozen=True, kw_only=True):
     plans: Mapping[str, Plan]
     """Site → the last plan signed for it."""
     voters: Mapping[str, Voters]
-    """Site → whose grants make a lease there."""
+    """Site → the voters whose quorum grants leases there."""
 
 
 def waits_for(
-    known: FencingInput, slot: Slot, before: NodeName, after: NodeName
+    inputs: FencingInput, slot: Slot, before: NodeName, after: NodeName
 ) -> str:
-    """Return why a slot may not go from one node to the next yet, "" when it may."""
-    standings = known.standings
-    holder, taker = standings.get(before), standings.get(after)
-    if holder is not None and not _has_let_go(known, slot, holder):
+    """Return why a slot may not move between two devices yet, or "" if it may."""
+    statuses = inputs.standings
+    holder, successor = statuses.get(before), statuses.get(after)
+    if holder is not None and not _has_released(inputs, slot, holder):
         return f"waits until {before} confirms that it stopped"
-    for each in standings.values():
-        if each.name != after and not each.is_revoked and _has_copy(slot, each):
-            return f"waits until {each.name} stops its copy"
-    if holder is None or taker is None or holder.site == taker.site:
+    for status in statuses.values():
+        if status.name != after and not status.is_revoked and _has_copy(slot, status):
+            return f"waits until {status.name} stops its copy"
+    if holder is None or successor is None or holder.site == successor.site:
         return ""
-    return _voters_problem(known, slot, holder.site)
+    return _voters_problem(inputs, slot, holder.site)
 
 
-def _has_let_go(known: FencingInput, slot: Slot, holder: Standing) -> bool:
-    """Return whether a node has taken up an assignment that lacks the slot."""
-    last = known.last.get(holder.device)
+def _has_released(inputs: FencingInput, slot: Slot, holder: Standing) -> bool:
+    """Return whether a device has confirmed an assignment without the slot."""
+    last = inputs.last.get(holder.device)
     if holder.is_revoked or last is None:
         return True
-    is_taken_away = all(each.slot != slot for each in last.replicas)
-    return is_taken_away and _holds(holder, last)
+    is_removed = all(each.slot != slot for each in last.replicas)
+    return is_removed and _holds(holder, last)
 
 
-def _has_copy(slot: Slot, standing: Standing) -> bool:
-    """Return whether a node reports more of a slot than that it waits."""
-    replicas = standing.heard.report.replicas if standing.heard else ()
+def _has_copy(slot: Slot, status: Standing) -> bool:
+    """Return whether a device reports a slot in any state other than waiting."""
+    replicas = status.heard.report.replicas if status.heard else ()
     return any(each.slot == slot and each.state != "waiting" for each in replicas)
 
 
-def _voters_problem(known: FencingInput, slot: Slot, site: str) -> str:
-    voters, plan = known.voters.get(site), known.plans.get(site)
+def _voters_problem(inputs: FencingInput, slot: Slot, site: str) -> str:
+    voters, plan = inputs.voters.get(site), inputs.plans.get(site)
     if voters is None or plan is None:
-        return ""  # without voters nothing strict runs there
-    told = _told(known.standings.values(), voters, plan)
+        return ""  # nothing strict runs at a site without voters
+    confirmed = _count_confirmed(inputs.standings.values(), voters, plan)
     is_listed = any(each.slot == slot for each in plan.slots)
-    if not is_listed and 2 * told > len(voters.voters):
+    if not is_listed and 2 * confirmed > len(voters.voters):
         return ""
-    return f"waits until most voters of site {site} know that it goes elsewhere"
+    return f"waits until most voters of site {site} have learned of the move"
 
 
-def _told(standings: Iterable[Standing], voters: Voters, plan: Plan) -> int:
-    return sum(
-        each.device in voters.voters and _holds(each, plan) for each in standings
-    )
+def _count_confirmed(statuses: Iterable[Standing], voters: Voters, plan: Plan) -> int:
+    return sum(each.device in voters.voters and _holds(each, plan) for each in statuses)
 
 
-def _holds(standing: Standing, document: Document) -> bool:
+def _holds(status: Standing, document: Document) -> bool:
     """Return whether a device reports this document, or a newer one of its stream."""
-    held = standing.heard.report.held if standing.heard else ()
+    held = status.heard.report.held if status.heard else ()
     return any(
         each.stream == document.stream and each.version >= document.counter[-1]
         for each in held

@@ -1,19 +1,19 @@
-"""One plan a site: what its survivors need to take over for each other.
+"""Builds each site's failover plan, which lets its devices fail over without the hub.
 
-- A slot moves when it belongs to no device and its ``failover`` is not ``none``; it
-  is in the plan of the site its holder is at, once, whoever else still has it during
-  a hand-over. So is one that serves others, for them to know whose word on it counts.
-- Members are those that may run something and reported at least once. What is said
-  of them is what a taker's eligibility is judged by, and nothing that flutters: free
-  disk is left out, of ports and devices only those stay that some slot asks for.
-- What equals the last signed plan is not signed again.
-- Each device of a site gets its plan, and each plan names all of them: what is sent
-  grows with their square. So a new one rests, the longer the larger the site is, and
-  longer while devices still read the last one. That a slot moved or a device is gone is
-  told at once.
-- What does not fit into one document is left out, and said. While a device of the site
-  runs an earlier release, a plan has only as many devices as that reads, and no slots
-  of sites.
+- A slot can fail over if it is not bound to a device and its ``failover`` is not
+  ``none``. It appears once, in the plan of its owner's site, even during a hand-over.
+  Slots that other devices call are listed too, so that they know the owner.
+- Members are the approved devices that have reported at least once. The plan has what
+  is needed to check their eligibility, and nothing volatile: no free disk space, and
+  only the ports and host devices that some slot needs.
+- A plan that equals the last signed one is not signed again.
+- Every device gets a plan that lists all devices, so traffic grows with the square of
+  the site's size. New plans are therefore rate-limited, more so for large sites and
+  while devices are still processing the last one. A moved slot or a removed device is
+  published at once.
+- Whatever does not fit in one document is omitted and reported. While a device runs an
+  earlier release, the plan has only as many devices as that release accepts, and no
+  per-site slots.
 """
 
 import math
@@ -35,18 +35,20 @@ from hub.placement import doors, moves
 from hub.placement.doors import Meeting
 from hub.placement.moves import Asked, Ground
 
-SLOTS_MAX = 1024  # `edge.documents.Plan` carries no more
+SLOTS_MAX = 1024  # the limit of `edge.documents.Plan`
 TOLD_EACH_SECOND = 10_000.0
-"""Devices that the plans of a site name each second, all copies counted: about 4 MB. A
-site of 60 has a new plan after 0.4 s, one of 250 after 6 s."""
+"""Rate limit per site, summed over all copies of a plan: about 4 MB.
+
+A site of 60 devices can get a new plan after 0.4 s, one of 250 after 6 s.
+"""
 SLOWEST = 4
-"""Times as long rests a plan at most, while some device does not have the last one."""
+"""Maximum multiple of the plan interval to wait while a device lacks the last plan."""
 LOOK_EVERY = 1.0
-"""Seconds between looks whether all have it."""
+"""Seconds between checks whether all devices have the last plan."""
 
 
 class PlanInput(Struct, frozen=True, kw_only=True):
-    """What plans are made from: the fleet, and who is assigned what from now on."""
+    """The input for site plans: device statuses and the new assignments."""
 
     fleet: str
     generation: int
@@ -55,9 +57,9 @@ class PlanInput(Struct, frozen=True, kw_only=True):
     assignments: Mapping[str, Assignment]
     """By device id."""
     term: int = 1
-    """Of the hub that leads; another one is no reason for another plan."""
+    """The leader hub's term; a new term alone does not cause a new plan."""
     outranked: frozenset[int] = frozenset()
-    """Terms whose documents are signed again."""
+    """Terms whose documents must be signed again."""
     sealed: Mapping[str, frozenset[str]] = field(default_factory=dict)
     """Device id → names of the secrets sealed to it."""
     versions: Mapping[str, tuple[int, int]] = field(default_factory=dict)
@@ -65,82 +67,86 @@ class PlanInput(Struct, frozen=True, kw_only=True):
     last: Mapping[str, Plan] = field(default_factory=dict)
     """Site → the last plan signed for it."""
     floors: Mapping[str, int] = field(default_factory=dict)
-    """``plan/<site>`` → a sequence number that was used, where ``last`` is lost."""
+    """``plan/<site>`` → a sequence number already used, if ``last`` was lost."""
     signed_at: Mapping[str, float] = field(default_factory=dict)
-    """Site → when its last plan was signed; absent is long ago."""
+    """Site → when its last plan was signed; absent means long ago."""
     relay: Meeting | None = None
-    """Where devices of two sites meet, None for nowhere."""
+    """The address of the UDP relay between sites; None if it is off."""
 
 
 class Succession(Struct, frozen=True, kw_only=True):
-    """Plans to sign, with their sequence numbers, and what did not fit into them."""
+    """The site plans to sign, and what did not fit in them."""
 
     plans: tuple[Plan, ...] = ()
     problems: tuple[tuple[str, str], ...] = ()
-    """Site and sentence, for those that are signed."""
+    """(site, message) for each new plan that had to omit something."""
     signed_at: Mapping[str, float] = field(default_factory=dict)
-    """Site → now, for those that are signed."""
+    """Site → the current time, for each new plan."""
     wake_at: float | None = None
-    """When to look again, because a plan rests."""
+    """When to check again, because a plan was postponed."""
 
 
 class Links(Struct, frozen=True, kw_only=True):
-    """How containers of a site are reached, and reach others."""
+    """The network part of a site plan: device numbers and gateways."""
 
     numbers: Mapping[str, int] = field(default_factory=dict)
-    """By device."""
+    """By device id."""
     doors: tuple[Door, ...] = ()
 
 
 class _Movable(Struct, frozen=True, kw_only=True):
-    """A slot of a site, with what runs in it."""
+    """A slot in a site plan, with its workload."""
 
     slot: PlanSlot
     workload: Workload
 
 
 class _Needs(Struct, frozen=True, kw_only=True):
-    """What some slot of a site asks of a device: the rest matters to nobody."""
+    """The secrets, host devices and ports that any of a site's slots needs."""
 
     secrets: frozenset[str]
     devices: frozenset[str]
     ports: frozenset[tuple[int, str]]
 
 
-def plan(known: PlanInput, now: float = 0.0) -> Succession:
-    """Return what must be signed anew; empty when nothing changed."""
+def plan(inputs: PlanInput, now: float = 0.0) -> Succession:
+    """Return the site plans that must be signed; empty if nothing changed."""
     plans: list[Plan] = []
     problems: list[tuple[str, str]] = []
-    resting: list[float] = []
-    movable = _movable(known)
-    devices = (each.device for each in known.standings.values())
-    given = allocate_numbers(devices, known.last)
-    sites = _sites(known.standings)
-    ways = doors.between(_whereabouts(known, sites, given), known.ground.deployments)
+    postponed: list[float] = []
+    movable = _movable(inputs)
+    devices = (each.device for each in inputs.standings.values())
+    numbers = allocate_numbers(devices, inputs.last)
+    sites = _sites(inputs.standings)
+    site_gateways = doors.between(
+        _gateway_input(inputs, sites, numbers), inputs.ground.deployments
+    )
     for site, members in sorted(sites.items()):
-        links = Links(numbers=given, doors=ways.get(site, ()))
-        slots, unread = _read_by_all(movable.get(site, []), members)
-        made, problem = _fitted(known, site, members, slots, links)
-        problem = "; ".join(filter(None, (problem, unread)))
-        last = known.last.get(site)
-        if last and last.term not in known.outranked and _is_signed(last, made):
+        network = Links(numbers=numbers, doors=site_gateways.get(site, ()))
+        slots, unsupported = _supported_slots(movable.get(site, []), members)
+        new_plan, problem = _fit_plan(inputs, site, members, slots, network)
+        problem = "; ".join(filter(None, (problem, unsupported)))
+        last = inputs.last.get(site)
+        if last and last.term not in inputs.outranked and _is_unchanged(last, new_plan):
             continue
-        wake_at = _rests_until(last, members, known.signed_at.get(site, -math.inf), now)
-        if wake_at > now and not _is_urgent(last, made):
-            resting.append(wake_at)
+        wake_at = _postponed_until(
+            last, members, inputs.signed_at.get(site, -math.inf), now
+        )
+        if wake_at > now and not _is_urgent(last, new_plan):
+            postponed.append(wake_at)
             continue
-        plans.append(made)
+        plans.append(new_plan)
         problems += [(site, problem)] if problem else []
     return Succession(
         plans=tuple(plans),
         problems=tuple(problems),
         signed_at={each.site: now for each in plans},
-        wake_at=min(resting, default=None),
+        wake_at=min(postponed, default=None),
     )
 
 
 def rest(members: int) -> float:
-    """Return the seconds between two plans of a site of so many devices."""
+    """Return the minimum seconds between two plans of a site with this many devices."""
     return members**2 / TOLD_EACH_SECOND
 
 
@@ -152,191 +158,196 @@ def allocate_numbers(
     ``last`` are the plans of all sites: a device keeps its number while a plan names
     it. When all numbers are taken, a new device gets 0, which means none.
     """
-    wanted = sorted(devices)
+    ordered = sorted(devices)
     owners: dict[int, str] = {}
     for _, plan in sorted(last.items()):
         for member in plan.members:
             if member.number:
                 owners.setdefault(member.number, member.device)
-    held = {device: number for number, device in owners.items()}
-    taken = {held[device] for device in wanted if device in held}
+    existing = {device: number for number, device in owners.items()}
+    taken = {existing[device] for device in ordered if device in existing}
     free = (number for number in range(1, NUMBER_MAX + 1) if number not in taken)
     return {
-        device: held[device] if device in held else next(free, 0) for device in wanted
+        device: existing[device] if device in existing else next(free, 0)
+        for device in ordered
     }
 
 
-def _sites(standings: Mapping[NodeName, Standing]) -> dict[str, list[Standing]]:
+def _sites(statuses: Mapping[NodeName, Standing]) -> dict[str, list[Standing]]:
     sites: dict[str, list[Standing]] = {}
-    for _, standing in sorted(standings.items()):
-        is_member = standing.is_approved and not standing.is_revoked
-        if is_member and standing.heard is not None:
-            sites.setdefault(standing.site, []).append(standing)
+    for _, status in sorted(statuses.items()):
+        is_member = status.is_approved and not status.is_revoked
+        if is_member and status.heard is not None:
+            sites.setdefault(status.site, []).append(status)
     return sites
 
 
-def _whereabouts(
-    known: PlanInput, sites: Mapping[str, list[Standing]], given: Mapping[str, int]
+def _gateway_input(
+    inputs: PlanInput, sites: Mapping[str, list[Standing]], numbers: Mapping[str, int]
 ) -> doors.Sites:
-    """Return who and what is at each site."""
+    """Return the devices and workloads of each site."""
     places = (
-        (standing.site, (place.deployment, place.workload))
-        for standing in known.standings.values()
-        for place in _places(known, standing)
+        (status.site, (place.deployment, place.workload))
+        for status in inputs.standings.values()
+        for place in _places(inputs, status)
     )
     running = doors.running(places)
     return doors.Sites(
         members=sites,
         running=running,
-        numbers=given,
-        last=known.last,
-        relay=known.relay,
+        numbers=numbers,
+        last=inputs.last,
+        relay=inputs.relay,
     )
 
 
-def _movable(known: PlanInput) -> dict[str, list[_Movable]]:
-    """Return the slots of each site, in their order; the highest term holds one."""
+def _movable(inputs: PlanInput) -> dict[str, list[_Movable]]:
+    """Return each site's slots in order; the highest term decides the owner."""
     holders: dict[str, tuple[int, NodeName, ReplicaPlace]] = {}
-    for name, standing in known.standings.items():
-        for place in _places(known, standing):
+    for name, status in inputs.standings.items():
+        for place in _places(inputs, status):
             best = holders.get(place.slot)
             if best is None or (place.term, name) > best[:2]:
                 holders[place.slot] = (place.term, name, place)
     sites: dict[str, list[_Movable]] = {}
     for slot, (_, name, place) in sorted(holders.items()):
-        asked = _asked(known, place)
-        if asked is None:
+        spec = _spec_for(inputs, place)
+        if spec is None:
             continue
-        if not (moves.can_move(asked[1], slot) or is_reached_from_afar(asked[1])):
+        if not (moves.can_move(spec[1], slot) or is_reached_from_afar(spec[1])):
             continue
-        holder = known.standings[name]
-        held = PlanSlot(
+        holder = inputs.standings[name]
+        entry = PlanSlot(
             slot=slot,
             node=name,
             device=holder.device,
             version=place.version,
             term=place.term,
         )
-        sites.setdefault(holder.site, []).append(_Movable(slot=held, workload=asked[1]))
+        sites.setdefault(holder.site, []).append(_Movable(slot=entry, workload=spec[1]))
     return sites
 
 
-def _places(known: PlanInput, standing: Standing) -> tuple[ReplicaPlace, ...]:
-    assignment = known.assignments.get(standing.device)
-    return () if standing.is_revoked or assignment is None else assignment.replicas
+def _places(inputs: PlanInput, status: Standing) -> tuple[ReplicaPlace, ...]:
+    assignment = inputs.assignments.get(status.device)
+    return () if status.is_revoked or assignment is None else assignment.replicas
 
 
-def _asked(known: PlanInput, place: ReplicaPlace) -> Asked | None:
-    """Return what a place belongs to, in its own version where that is known."""
-    before = known.ground.before.get(place.deployment)
+def _spec_for(inputs: PlanInput, place: ReplicaPlace) -> Asked | None:
+    """Return a place's deployment and workload, at its own revision if known."""
+    before = inputs.ground.before.get(place.deployment)
     if before is not None and before.version == place.version:
         return moves.workload_of({before.name: before}, Slot(place.slot))
-    return known.ground.asked(Slot(place.slot))
+    return inputs.ground.asked(Slot(place.slot))
 
 
-def _read_by_all(
+def _supported_slots(
     movable: list[_Movable], members: Iterable[Standing]
 ) -> tuple[list[_Movable], str]:
-    """Return the slots that every device of a site can read of, and who cannot."""
+    """Return the slots that all devices' releases support, and any problem."""
     since = schemas.SINCE[schemas.SITE_SLOTS]
     old = [each.name for each in members if each.schema < since]
-    kept = [each for each in movable if not old or "~" not in each.slot.slot]
-    if len(kept) == len(movable):
+    supported = [each for each in movable if not old or "~" not in each.slot.slot]
+    if len(supported) == len(movable):
         return movable, ""
-    lost = few(each.slot.slot for each in movable if each not in kept)
-    return kept, f"no neighbour takes {lost} over: upgrade edge-node of {few(old)}"
+    omitted = few(each.slot.slot for each in movable if each not in supported)
+    return supported, f"{omitted} cannot fail over: upgrade edge-node on {few(old)}"
 
 
-def _fitted(
-    known: PlanInput,
+def _fit_plan(
+    inputs: PlanInput,
     site: str,
     members: list[Standing],
     movable: Iterable[_Movable],
-    links: Links,
+    network: Links,
 ) -> tuple[Plan, str]:
-    """Return a site's plan as far as it fits into one document, and what did not."""
-    kept, slots = _named(members), sorted(movable, key=_is_spared)
-    left = slots[:SLOTS_MAX]
-    is_read = all(each.schema >= schemas.SINCE[schemas.NUMBERED] for each in members)
+    """Return a site's plan, cut to fit one document, and what was omitted."""
+    listed, slots = _listed_members(members), sorted(movable, key=_is_droppable)
+    included = slots[:SLOTS_MAX]
+    is_supported = all(
+        each.schema >= schemas.SINCE[schemas.NUMBERED] for each in members
+    )
     is_needed = any(is_reached_from_afar(each.workload) for each in slots)
-    if not is_read or not (is_needed or links.doors):
-        links = Links()
-    made = _plan(known, site, kept, left, links)
-    while left and len(documents.encode(made)) > envelope.PAYLOAD_MAX:
-        left = left[: len(left) // 2]
-        made = _plan(known, site, kept, left, links)
-    lost = len(members) - len(kept), len(slots) - len(left)
-    if not any(lost):
-        return made, ""
-    said = f"{counted(lost[0], 'device')} and {counted(lost[1], 'slot')}"
-    return made, f"{said} are too many for its plan"
+    if not is_supported or not (is_needed or network.doors):
+        network = Links()
+    new_plan = _build_plan(inputs, site, listed, included, network)
+    while included and len(documents.encode(new_plan)) > envelope.PAYLOAD_MAX:
+        included = included[: len(included) // 2]
+        new_plan = _build_plan(inputs, site, listed, included, network)
+    omitted = len(members) - len(listed), len(slots) - len(included)
+    if not any(omitted):
+        return new_plan, ""
+    counts = f"{counted(omitted[0], 'device')} and {counted(omitted[1], 'slot')}"
+    return new_plan, f"{counts} do not fit in its failover plan"
 
 
-def _named(members: list[Standing]) -> list[Standing]:
-    """Return those that a plan can name; who reads only a short one comes first."""
-    most = schemas.plan_members(each.schema for each in members)
-    kept = sorted(members, key=lambda each: (each.schema, each.name))[:most]
-    return sorted(kept, key=lambda each: each.name)
+def _listed_members(members: list[Standing]) -> list[Standing]:
+    """Return the members that fit in a plan, preferring those with old releases."""
+    limit = schemas.plan_members(each.schema for each in members)
+    listed = sorted(members, key=lambda each: (each.schema, each.name))[:limit]
+    return sorted(listed, key=lambda each: each.name)
 
 
-def _is_spared(movable: _Movable) -> bool:
-    """Order what is left out first last: unnamed, a ``strict`` slot gets no lease."""
+def _is_droppable(movable: _Movable) -> bool:
+    """Sort ``strict`` slots first, because an unlisted one gets no lease."""
     return movable.workload.failover != "strict"
 
 
-def _plan(
-    known: PlanInput,
+def _build_plan(
+    inputs: PlanInput,
     site: str,
     members: Iterable[Standing],
     movable: list[_Movable],
-    links: Links,
+    network: Links,
 ) -> Plan:
     needs = _needs(movable)
-    last = known.last.get(site)
-    floor = known.floors.get(f"plan/{site}", 0)
+    last = inputs.last.get(site)
+    floor = inputs.floors.get(f"plan/{site}", 0)
     return Plan(
-        fleet=known.fleet,
+        fleet=inputs.fleet,
         site=site,
-        generation=known.generation,
-        term=known.term,
+        generation=inputs.generation,
+        term=inputs.term,
         seq=max(last.seq if last else 0, floor) + 1,
-        members=tuple(_member(known, each, needs, links.numbers) for each in members),
+        members=tuple(
+            _member(inputs, each, needs, network.numbers) for each in members
+        ),
         slots=tuple(sorted((each.slot for each in movable), key=lambda it: it.slot)),
-        doors=links.doors,
+        doors=network.doors,
     )
 
 
-def _is_signed(last: Plan, made: Plan) -> bool:
-    return msgspec.structs.replace(made, term=last.term, seq=last.seq) == last
+def _is_unchanged(last: Plan, new_plan: Plan) -> bool:
+    return msgspec.structs.replace(new_plan, term=last.term, seq=last.seq) == last
 
 
-def _rests_until(
+def _postponed_until(
     last: Plan | None, members: list[Standing], signed_at: float, now: float
 ) -> float:
-    """Return when to look at a site again, ``now`` if its plan may be signed."""
-    rests_for = rest(len(members))
-    if last is None or not 0 <= now - signed_at < SLOWEST * rests_for:
+    """Return when to check a site again, or ``now`` if its plan may be signed."""
+    interval = rest(len(members))
+    if last is None or not 0 <= now - signed_at < SLOWEST * interval:
         return now  # or the clock was set
-    if now < signed_at + rests_for:
-        return signed_at + rests_for
-    told = {each.device for each in last.members}
-    reached = (each for each in members if each.is_reporting and each.device in told)
-    if all(_holds(each, last) for each in reached):
+    if now < signed_at + interval:
+        return signed_at + interval
+    listed = {each.device for each in last.members}
+    online = (each for each in members if each.is_reporting and each.device in listed)
+    if all(_holds(each, last) for each in online):
         return now
-    return min(now + LOOK_EVERY, signed_at + SLOWEST * rests_for)
+    return min(now + LOOK_EVERY, signed_at + SLOWEST * interval)
 
 
-def _holds(standing: Standing, last: Plan) -> bool:
-    held = standing.heard.report.held if standing.heard else ()
+def _holds(status: Standing, last: Plan) -> bool:
+    held = status.heard.report.held if status.heard else ()
     return any(each.stream == last.stream and each.version >= last.seq for each in held)
 
 
-def _is_urgent(last: Plan | None, made: Plan) -> bool:
-    """Return whether neighbours would go by something that is no longer so."""
+def _is_urgent(last: Plan | None, new_plan: Plan) -> bool:
+    """Return whether the last plan lists an owner or a member that has changed."""
     if last is None:
         return True
-    members = {each.device for each in made.members}
-    holders = {each.slot: (each.device, each.term) for each in made.slots}
+    members = {each.device for each in new_plan.members}
+    holders = {each.slot: (each.device, each.term) for each in new_plan.slots}
     return any(each.device not in members for each in last.members) or any(
         holders.get(each.slot) != (each.device, each.term) for each in last.slots
     )
@@ -363,43 +374,43 @@ def _needs(movable: Iterable[_Movable]) -> _Needs:
 
 
 def _member(
-    known: PlanInput, standing: Standing, needs: _Needs, given: Mapping[str, int]
+    inputs: PlanInput, status: Standing, needs: _Needs, numbers: Mapping[str, int]
 ) -> SiteMember:
-    fixed = tuple(_fixed(known, standing))
-    sealed = known.sealed.get(standing.device, frozenset())
-    versions = known.versions.get(standing.device, (1, 0))
-    heard = standing.heard
+    fixed = tuple(_fixed(inputs, status))
+    sealed = inputs.sealed.get(status.device, frozenset())
+    versions = inputs.versions.get(status.device, (1, 0))
+    latest = status.heard
     return SiteMember(
-        name=standing.name,
-        device=standing.device,
-        address=heard.report.address if heard else "",
-        facts=_facts(heard.facts if heard else None, fixed, needs),
+        name=status.name,
+        device=status.device,
+        address=latest.report.address if latest else "",
+        facts=_facts(latest.facts if latest else None, fixed, needs),
         reserved=sum(each.reserved for each in fixed),
         sealed=tuple(sorted(needs.secrets & sealed)),
         member_version=versions[0],
         node_version=versions[1],
-        number=given.get(standing.device, 0),
+        number=numbers.get(status.device, 0),
     )
 
 
-def _fixed(known: PlanInput, standing: Standing) -> Iterator[Workload]:
-    """Yield what runs on a device and never moves, once for each replica."""
-    for place in _places(known, standing):
-        asked = _asked(known, place)
-        if asked is not None and not moves.can_move(asked[1], place.slot):
-            yield asked[1]
+def _fixed(inputs: PlanInput, status: Standing) -> Iterator[Workload]:
+    """Yield the workloads on a device that never fail over, once per replica."""
+    for place in _places(inputs, status):
+        spec = _spec_for(inputs, place)
+        if spec is not None and not moves.can_move(spec[1], place.slot):
+            yield spec[1]
 
 
 def _facts(
     facts: Facts | None, fixed: Iterable[Workload], needs: _Needs
 ) -> Facts | None:
-    """Return what a device is, without what flutters or matters to no slot."""
+    """Return a device's facts, without those that are volatile or not needed."""
     if facts is None:
         return None
     taken = [*facts.ports, *(port for each in fixed for port in each.ports)]
     return Facts(
         architecture=facts.architecture,
-        # What needs a limit cannot go where none holds: every release reads it so.
+        # Zero excludes workloads that need this limit; all releases read it that way.
         memory=0 if "memory" in facts.unlimited else facts.memory,
         cpus=0 if "cpu" in facts.unlimited else facts.cpus,
         model=facts.model,
@@ -409,7 +420,7 @@ def _facts(
 
 
 def _ports(taken: Iterable[Port]) -> tuple[Port, ...]:
-    """Return each port once, in order; what is behind it inside does not matter."""
+    """Return the distinct host ports in order; container ports do not matter."""
     bare = {(port.host, port.protocol, port.address): port for port in taken}
     return tuple(
         Port(host=host, container=host, protocol=protocol, address=address)

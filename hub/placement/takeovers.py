@@ -1,13 +1,12 @@
-"""What devices took over from each other: the higher term wins, the hub's included.
+"""Learns of failovers among devices from their reports; the highest term wins.
 
-- A device that reports a movable slot in a higher term than the hub knows of holds it.
-  A lower or equal one changes nothing, and neither does a replica that stops, or that
-  only waits: for a lease, or for what its neighbours say.
-- Not believed: a slot that does not move or that no deployment has, a device that is
-  revoked or not approved, one of another site than the slot's, a term that is ahead of
-  the hub's by more than a jump.
-- Of two that report the same term the same one is believed as on the devices
-  (`node.failover.conflicts`): the one with the larger id.
+- A device that reports a movable slot in a higher term than the hub knows owns it. An
+  equal or lower term changes nothing, and neither does a replica that is stopping or
+  still waiting for a lease or for its neighbours.
+- A claim is ignored if the slot cannot move or is in no deployment, if the device is
+  revoked, unapproved or at another site, or if the term is more than `JUMP_MAX` ahead.
+- Of two devices that report the same term, the larger id wins, as on the devices
+  (`node.failover.conflicts`).
 """
 
 from collections.abc import Iterable, Iterator, Mapping
@@ -24,62 +23,64 @@ from hub.placement.moves import Ground
 
 IDLE = frozenset({"waiting", "stopping"})
 Taken = Mapping[Slot, tuple[NodeName, ReplicaPlace]]
-"""Who took over which slot, as it reports it."""
+"""Slot → the device that took it over, and its place as reported."""
 
 
 def learn(
     ledger: Ledger,
-    holdings: Mapping[Slot, Holding],
+    owners: Mapping[Slot, Holding],
     reports: Iterable[Report],
-    ground: Ground,
+    targets: Ground,
 ) -> Taken:
-    """Return the slots whose holder or term is another than the hub knows."""
-    found: dict[Slot, tuple[tuple[int, str], NodeName, ReplicaPlace]] = {}
+    """Return the slots whose owner or term differs from the hub's record."""
+    best: dict[Slot, tuple[tuple[int, str], NodeName, ReplicaPlace]] = {}
     for report in reports:
-        for each in claimed(ledger, holdings, report, ground):
-            slot, rank = Slot(each.slot), (each.term, report.device)
-            if slot not in found or rank > found[slot][0]:
-                found[slot] = (rank, NodeName(report.node), _place(each))
-    taken = {slot: (node, place) for slot, (_, node, place) in found.items()}
-    terms = {slot: each.term for slot, each in holdings.items()}
-    return dict(sorted(companies.followed(ground.deployments, taken, terms).items()))
+        for replica in claimed(ledger, owners, report, targets):
+            slot, rank = Slot(replica.slot), (replica.term, report.device)
+            if slot not in best or rank > best[slot][0]:
+                best[slot] = (rank, NodeName(report.node), _place(replica))
+    taken = {slot: (node, place) for slot, (_, node, place) in best.items()}
+    terms = {slot: replica.term for slot, replica in owners.items()}
+    return dict(sorted(companies.followed(targets.deployments, taken, terms).items()))
 
 
 def claimed(
     ledger: Ledger,
-    holdings: Mapping[Slot, Holding],
+    owners: Mapping[Slot, Holding],
     report: Report,
-    ground: Ground,
+    targets: Ground,
 ) -> Iterator[ReplicaStatus]:
-    """Yield what a device holds in a higher term than the hub knows, if it may."""
-    for each in report.replicas:
-        held = holdings.get(Slot(each.slot))
-        known = held.term if held else 0
-        is_news = known < each.term <= known + JUMP_MAX
-        if not is_news or each.state in IDLE:
+    """Yield the replicas that a device validly reports in a higher term."""
+    for replica in report.replicas:
+        owner = owners.get(Slot(replica.slot))
+        known_term = owner.term if owner else 0
+        is_newer = known_term < replica.term <= known_term + JUMP_MAX
+        if not is_newer or replica.state in IDLE:
             continue
-        asked = ground.asked(Slot(each.slot))
-        if asked is not None and _may_hold(ledger, held, report, (each.slot, asked[1])):
-            yield each
+        spec = targets.asked(Slot(replica.slot))
+        if spec is not None and _may_hold(
+            ledger, owner, report, (replica.slot, spec[1])
+        ):
+            yield replica
 
 
 def highest(reports: Iterable[Report]) -> dict[Slot, int]:
-    """Return the highest term each slot is reported in, believed or not.
+    """Return the highest term reported for each slot, whether valid or not.
 
-    The hub's own next term for a slot is beyond it.
+    The hub's next term for a slot is higher than this.
     """
-    found: dict[Slot, int] = {}
+    terms: dict[Slot, int] = {}
     for report in reports:
-        for each in report.replicas:
-            slot = Slot(each.slot)
-            found[slot] = max(each.term, found.get(slot, 0))
-    return found
+        for replica in report.replicas:
+            slot = Slot(replica.slot)
+            terms[slot] = max(replica.term, terms.get(slot, 0))
+    return terms
 
 
 def _may_hold(
-    ledger: Ledger, held: Holding | None, report: Report, of: tuple[str, Workload]
+    ledger: Ledger, owner: Holding | None, report: Report, entry: tuple[str, Workload]
 ) -> bool:
-    slot, workload = of
+    slot, workload = entry
     if not moves.can_move(workload, slot):
         return False
     device = report.device
@@ -88,16 +89,16 @@ def _may_hold(
     site = ledger.site_of(device)
     if not slot_kinds.is_at(slot, site):
         return False
-    if held is None:
+    if owner is None:
         return not workload.sites or site in workload.sites
-    return _is_home(ledger, held, slot, site)
+    return _belongs_to_site(ledger, owner, slot, site)
 
 
-def _is_home(ledger: Ledger, held: Holding, slot: str, site: str) -> bool:
-    """Return whether a slot's holder is at a site, or the plan there names it."""
+def _belongs_to_site(ledger: Ledger, owner: Holding, slot: str, site: str) -> bool:
+    """Return whether a slot's owner is at a site, or that site's plan lists it."""
     plan = ledger.plans.get(site)
     is_planned = plan is not None and any(each.slot == slot for each in plan.slots)
-    return is_planned or site == ledger.site_of(ledger.names.get(held.node, ""))
+    return is_planned or site == ledger.site_of(ledger.names.get(owner.node, ""))
 
 
 def _place(status: ReplicaStatus) -> ReplicaPlace:

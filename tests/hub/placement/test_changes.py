@@ -29,7 +29,7 @@ def rules(*, before=(), **workload) -> list[str]:
     [
         ({"every": "*"}, "runs on every device"),
         ({"every": "role=till"}, "runs on every device with role=till"),
-        ({"every": "site"}, "one in each site, fewest replicas among its devices"),
+        ({"every": "site"}, "one per site, fewest replicas among its devices"),
         ({}, "fewest replicas among the devices"),
         ({"sites": ("nowhere",)}, "n1: site home is not among nowhere"),
         ({"require": {"gpu": "1"}}, "n1: needs label gpu=1"),

@@ -222,7 +222,7 @@ def test_a_site_of_250_has_a_plan_and_one_more_is_too_many() -> None:
     documents.sign(only(whole), builders.HUB)
     over = site_plans.plan(known(standings=crowd(251)))
     assert len(only(over).members) == 250
-    said = "1 device and 0 slots are too many for its plan"
+    said = "1 device and 0 slots do not fit in its failover plan"
     assert over.problems == (("home", said),)
 
 
@@ -405,7 +405,7 @@ def test_slots_of_sites_are_planned_once_all_devices_read_of_them() -> None:
     made = planned("8", "7", "8")
     assert only(made).slots == ()
     assert schemas.needed(only(made))[0] < schemas.newest()
-    said = "no neighbour takes web/web~home over: upgrade edge-node of n2"
+    said = "web/web~home cannot fail over: upgrade edge-node on n2"
     assert made.problems == (("home", said),)
 
 
