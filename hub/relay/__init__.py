@@ -1,1 +1,1 @@
-"""Open this to change how the hub's machine passes datagrams on between sites."""
+"""The UDP relay on the hub's machine that carries WireGuard traffic between sites."""

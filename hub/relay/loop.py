@@ -1,4 +1,4 @@
-"""The hub's part in the relay: tells it which ports the plans of sites name."""
+"""Runs the UDP relay process and sends it the ports that the site plans use."""
 
 import asyncio
 import os
@@ -15,40 +15,43 @@ from hub.intake.writer import Desk
 
 COMMAND = (sys.executable, "-Pm", "hub.relay.server")
 AGAIN_AFTER = 5.0
-"""Seconds until it is started again after it ended."""
+"""Seconds before the relay is restarted after it exits."""
 Table = Mapping[int, tuple[str, str]]
 
 
 def table(ledger: Ledger, plans: Iterable[Plan]) -> dict[int, tuple[str, str]]:
-    """Return port → the keys of the two devices that meet there."""
-    found = {}
+    """Return port → the WireGuard keys of the two gateways that use it."""
+    ports = {}
     for plan in plans:
-        for door in plan.doors:
-            ends = [ledger.members.get(each) for each in sorted((door.by, door.device))]
+        for gateway in plan.doors:
+            ends = [
+                ledger.members.get(each)
+                for each in sorted((gateway.by, gateway.device))
+            ]
             keys = [each.member.keys.wireguard for each in ends if each]
             if len(keys) == len(ends):
-                found[door.port] = (keys[0], keys[1])
-    return dict(sorted(found.items()))
+                ports[gateway.port] = (keys[0], keys[1])
+    return dict(sorted(ports.items()))
 
 
-async def run(desk: Desk, say: Callable[[str], None]) -> None:
-    """Keep the relay as the plans have it; without any door there is none."""
+async def run(writer: Desk, log: Callable[[str], None]) -> None:
+    """Keep the relay in line with the site plans; start it once a gateway exists."""
     while True:
-        latest = desk.changes.latest()
-        if not _wanted(desk):
+        latest = writer.changes.latest()
+        if not _current_ports(writer):
             await latest.wait()
             continue
         try:
-            await _serve(desk)
+            await _run_process(writer)
         except OSError as error:
-            say(f"cannot start the relay between sites: {error}")
+            log(f"cannot start the relay between sites: {error}")
         else:
-            say("the relay between sites ended; it is started again")
+            log("the relay between sites exited; restarting it")
         await asyncio.sleep(AGAIN_AFTER)
 
 
-async def _serve(desk: Desk) -> None:
-    """Have a relay until it ends, which it does with us."""
+async def _run_process(writer: Desk) -> None:
+    """Run the relay process until it exits; it also exits with the hub."""
     process = await asyncio.create_subprocess_exec(
         *COMMAND,
         stdin=asyncio.subprocess.PIPE,
@@ -59,57 +62,57 @@ async def _serve(desk: Desk) -> None:
     assert process.stdout is not None  # noqa: S101
     try:
         async with asyncio.TaskGroup() as group:
-            telling = group.create_task(_follow(desk, process.stdin))
-            await _hear(desk, process.stdout)
+            sender = group.create_task(_send_ports(writer, process.stdin))
+            await _read_active_ports(writer, process.stdout)
             await process.wait()
-            telling.cancel()
+            sender.cancel()
     finally:
-        _note(desk, frozenset())
+        _record_active_ports(writer, frozenset())
         process.stdin.close()
         await process.wait()
 
 
-async def _follow(desk: Desk, told: asyncio.StreamWriter) -> None:
-    """Tell the relay its ports whenever they change."""
+async def _send_ports(writer: Desk, stdin: asyncio.StreamWriter) -> None:
+    """Send the port table to the relay whenever it changes."""
     before: Table = {}
     while True:
-        latest = desk.changes.latest()
-        now = _wanted(desk)
-        if now != before:
-            told.write(msgspec.json.encode(now) + b"\n")
-            with suppress(ConnectionError):  # it has just ended, which is noticed
-                await told.drain()
-            before = now
+        latest = writer.changes.latest()
+        ports = _current_ports(writer)
+        if ports != before:
+            stdin.write(msgspec.json.encode(ports) + b"\n")
+            with suppress(ConnectionError):  # it just exited, which the caller notices
+                await stdin.drain()
+            before = ports
         await latest.wait()
 
 
-async def _hear(desk: Desk, said: asyncio.StreamReader) -> None:
-    """Note on which ports both ends are heard, until the relay ends."""
-    while line := await said.readline():
-        _note(desk, msgspec.json.decode(line, type=frozenset[int]))
+async def _read_active_ports(writer: Desk, stdout: asyncio.StreamReader) -> None:
+    """Record the ports on which both gateways are active, until the relay exits."""
+    while line := await stdout.readline():
+        _record_active_ports(writer, msgspec.json.decode(line, type=frozenset[int]))
 
 
-def _note(desk: Desk, passing: frozenset[int]) -> None:
-    """Remember it, and tell what is other than before."""
-    state = desk.state
-    for text, parts in news(state.ledger, state.passing, passing):
-        desk.tell("path", parts["site"], text, **parts)
-    if state.passing != passing:
-        state.passing = passing
-        desk.changes.notify()
+def _record_active_ports(writer: Desk, active: frozenset[int]) -> None:
+    """Store the active ports, and emit an event for each change."""
+    state = writer.state
+    for text, parts in news(state.ledger, state.passing, active):
+        writer.tell("path", parts["site"], text, **parts)
+    if state.passing != active:
+        state.passing = active
+        writer.changes.notify()
 
 
 def news(
     ledger: Ledger, before: frozenset[int], now: frozenset[int]
 ) -> Iterator[tuple[str, Parts]]:
-    """Yield which two sites hear each other now, or no more; each two of them once."""
+    """Yield an event for each pair of sites whose link went up or down."""
     for site, plan in sorted(ledger.plans.items()):
-        for door in plan.doors:
-            if site < door.site and door.port in before ^ now:
-                word = "hears" if door.port in now else "does not hear"
-                yield f"{word} site {door.site} at the relay", Parts(site=site)
+        for gateway in plan.doors:
+            if site < gateway.site and gateway.port in before ^ now:
+                change = "up" if gateway.port in now else "down"
+                yield f"relay link to site {gateway.site} is {change}", Parts(site=site)
 
 
-def _wanted(desk: Desk) -> dict[int, tuple[str, str]]:
-    ledger = desk.state.ledger
+def _current_ports(writer: Desk) -> dict[int, tuple[str, str]]:
+    ledger = writer.state.ledger
     return table(ledger, ledger.plans.values())

@@ -1,10 +1,10 @@
-"""Two devices of two sites that meet at one port of the relay: pure, packet by packet.
+"""Routes WireGuard packets between the two site gateways that share a relay port.
 
-What they say is WireGuard's, and sealed. Its first messages carry a mark that only
-somebody who knows the receiver's public key can make, and a number that the receiver
-answers to: so an answer finds its way wherever the other one is. Where a device stays
-is believed once its counterpart answers it there: a stranger who repeats its words gets
-neither its place nor what is meant for it.
+The packets are encrypted. A handshake message carries a MAC (mac1) that requires the
+receiver's public key, and a session index that replies are addressed to, so a reply can
+be routed wherever the peer is. A gateway's address is trusted only once its peer
+replies to it there: an attacker who replays its packets takes over neither its address
+nor its traffic.
 """
 
 import hashlib
@@ -16,96 +16,107 @@ LABEL = b"mac1----"
 MARK = 16
 HELLO, ANSWER, COOKIE, SEALED = 1, 2, 3, 4
 GREETINGS = {HELLO: 148, ANSWER: 92}
-"""Kind of a first message → its bytes; the last two times 16 are marks."""
+"""Handshake message type → its size in bytes; the last 32 bytes are two MACs."""
 FIRST, SECOND = slice(4, 8), slice(8, 12)
-"""Where numbers stand: a greeting begins with its sender's, all else with that of who
-is meant, and an answer has it behind its own."""
+"""Positions of the session indexes.
+
+A handshake message starts with the sender's, all others with the receiver's; a response
+has the receiver's second.
+"""
 TALKS_MAX = 64
 STRANGERS_MAX = 4
 SILENT_MAX = 14
-"""Looks without a word of both: each end says something every 25 seconds."""
+"""Checks without traffic from both ends; each end sends a keepalive every 25 s."""
 
 
 class Pair(Struct, kw_only=True):
-    """One port; ``keys`` are the public keys of both ends."""
+    """Routing state of one relay port; ``keys`` are both ends' public keys."""
 
     keys: tuple[bytes, bytes]
     ends: dict[int, Address] = field(default_factory=dict)
-    """Which of the two → where the other one answered it."""
+    """End (0 or 1) → its address, confirmed by a reply from the other end."""
     is_passing: bool = False
-    """Whether both ends were heard lately: `look` says it, time after time."""
-    _spoke: set[int] = field(default_factory=set)
-    """Ends that were heard since both of them were."""
-    _silent: int = 0
-    """Looks since then."""
-    _latest: dict[int, Address] = field(default_factory=dict)
-    """The same, not answered yet."""
-    _talks: dict[bytes, tuple[int, Address]] = field(default_factory=dict)
-    """Number → who answers to it, and where that was said."""
-    _strangers: dict[Address, None] = field(default_factory=dict)
-    """Who spoke last of what we do not know: after a start, that is everybody."""
+    """Whether both ends sent traffic recently; updated by `check_activity`."""
+    _recent_senders: set[int] = field(default_factory=set)
+    """Ends that sent a packet since both were last seen."""
+    _idle_checks: int = 0
+    """Checks since both ends were last seen."""
+    _unconfirmed: dict[int, Address] = field(default_factory=dict)
+    """End → its latest address, not yet confirmed by a reply."""
+    _sessions: dict[bytes, tuple[int, Address]] = field(default_factory=dict)
+    """Session index → the end that chose it, and the address it came from."""
+    _unknown_sources: dict[Address, None] = field(default_factory=dict)
+    """Latest senders of unknown sessions; after a restart, all sessions are unknown."""
 
     def take(self, datagram: bytes, source: Address) -> tuple[Address, ...]:
-        """Return where a datagram goes on to."""
+        """Return the addresses to forward a datagram to."""
         kind = datagram[0] if datagram else 0
         if len(datagram) == GREETINGS.get(kind):
-            return self._greet(datagram, source)
-        return self._answer(datagram[FIRST], source) if kind in {COOKIE, SEALED} else ()
+            return self._route_handshake(datagram, source)
+        return (
+            self._route_reply(datagram[FIRST], source)
+            if kind in {COOKIE, SEALED}
+            else ()
+        )
 
     def look(self) -> bool:
-        """Notice that nothing passes, or again; return whether that is news."""
+        """Update `is_active`; return whether it changed."""
         before = self.is_passing
-        if len(self._spoke) == len(self.keys):
-            self.is_passing, self._silent = True, 0
-            self._spoke.clear()
+        if len(self._recent_senders) == len(self.keys):
+            self.is_passing, self._idle_checks = True, 0
+            self._recent_senders.clear()
         else:
-            self._silent += 1
-            self.is_passing &= self._silent < SILENT_MAX
+            self._idle_checks += 1
+            self.is_passing &= self._idle_checks < SILENT_MAX
         return self.is_passing != before
 
-    def _greet(self, datagram: bytes, source: Address) -> tuple[Address, ...]:
-        said = datagram[: -2 * MARK]
-        for meant, key in enumerate(self.keys):
-            if datagram[-2 * MARK : -MARK] == mark(said, key):
-                self._learn(datagram[FIRST], 1 - meant, source)
+    def _route_handshake(self, datagram: bytes, source: Address) -> tuple[Address, ...]:
+        body = datagram[: -2 * MARK]
+        for receiver, key in enumerate(self.keys):
+            if datagram[-2 * MARK : -MARK] == mark(body, key):
+                self._record_session(datagram[FIRST], 1 - receiver, source)
                 if datagram[0] == ANSWER:
-                    return self._answer(datagram[SECOND], source)
-                return self._towards(meant, source)
+                    return self._route_reply(datagram[SECOND], source)
+                return self._candidate_addresses(receiver, source)
         return ()
 
-    def _learn(self, number: bytes, end: int, source: Address) -> None:
-        """Note who answers to a number; the first who said it has it."""
-        self._latest[end] = source
-        self._talks.setdefault(number, (end, source))
-        if len(self._talks) > TALKS_MAX:
-            proved = self.ends.values()
-            spare = (each for each, (_, at) in self._talks.items() if at not in proved)
-            del self._talks[next(spare, next(iter(self._talks)))]
+    def _record_session(self, index: bytes, end: int, source: Address) -> None:
+        """Record the owner of a session index; the first sender keeps it."""
+        self._unconfirmed[end] = source
+        self._sessions.setdefault(index, (end, source))
+        if len(self._sessions) > TALKS_MAX:
+            confirmed = self.ends.values()
+            unconfirmed = (
+                each for each, (_, at) in self._sessions.items() if at not in confirmed
+            )
+            del self._sessions[next(unconfirmed, next(iter(self._sessions)))]
 
-    def _answer(self, number: bytes, source: Address) -> tuple[Address, ...]:
-        """Pass on to who answers to a number: that proves where it is."""
-        if number not in self._talks:
-            self._strangers.pop(source, None)
-            self._strangers[source] = None
-            if len(self._strangers) > STRANGERS_MAX:
-                del self._strangers[next(iter(self._strangers))]
+    def _route_reply(self, index: bytes, source: Address) -> tuple[Address, ...]:
+        """Route to the owner of a session index, which confirms its address."""
+        if index not in self._sessions:
+            self._unknown_sources.pop(source, None)
+            self._unknown_sources[source] = None
+            if len(self._unknown_sources) > STRANGERS_MAX:
+                del self._unknown_sources[next(iter(self._unknown_sources))]
             return ()
-        end, at = self._talks[number]
-        self._spoke.add(1 - end)
+        end, address = self._sessions[index]
+        self._recent_senders.add(1 - end)
         if self.ends.get(1 - end, source) == source:
-            self.ends[end] = at
+            self.ends[end] = address
         else:
-            self._latest[1 - end] = source
-        return (at,)
+            self._unconfirmed[1 - end] = source
+        return (address,)
 
-    def _towards(self, end: int, source: Address) -> tuple[Address, ...]:
-        """Return where one of the two may be."""
-        places = (self.ends.get(end), self._latest.get(end))
-        known = dict.fromkeys(each for each in places if each) or self._strangers
+    def _candidate_addresses(self, end: int, source: Address) -> tuple[Address, ...]:
+        """Return the addresses at which one end may be."""
+        addresses = (self.ends.get(end), self._unconfirmed.get(end))
+        known = (
+            dict.fromkeys(each for each in addresses if each) or self._unknown_sources
+        )
         return tuple(each for each in known if each != source)
 
 
-def mark(said: bytes, key: bytes) -> bytes:
-    """Return what WireGuard puts behind a first message to the owner of a key."""
+def mark(body: bytes, key: bytes) -> bytes:
+    """Return WireGuard's mac1 of a handshake message sent to the owner of a key."""
     secret = hashlib.blake2s(LABEL + key).digest()
-    return hashlib.blake2s(said, key=secret, digest_size=MARK).digest()
+    return hashlib.blake2s(body, key=secret, digest_size=MARK).digest()

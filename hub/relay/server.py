@@ -1,8 +1,8 @@
-"""The relay's own process: reads which ports there are, and passes datagrams on.
+"""The UDP relay process: forwards datagrams on the ports that the hub configures.
 
-Each line of its input is the whole table, as JSON: port → the public keys of both ends.
-Each line of its output are the ports where both are heard, whenever those are others.
-It ends with its input, so it never outlives the hub.
+Each line on stdin is the full table as JSON: port → the public keys of both ends. Each
+line on stdout lists the ports on which both ends are active, whenever that changes. The
+process exits when stdin closes, so it never outlives the hub.
 """
 
 import asyncio
@@ -17,81 +17,80 @@ from hub.relay.pair import Pair
 
 DATAGRAM_MAX = 65535
 AT_ONCE = 64
-"""Datagrams of one port before others have their turn."""
+"""Datagrams handled on one port before other ports are served."""
 TABLE_MAX = 1 << 20
-"""Bytes of a table: a thousand ports take a tenth."""
+"""Maximum bytes of a port table; a thousand ports need a tenth of this."""
 LOOK_EVERY = 5.0
-"""Seconds between looks who is heard."""
+"""Seconds between checks which ports are active."""
 Table = dict[int, tuple[str, str]]
 
 
 class Relay:
-    """All ports that are open."""
+    """The relay's open UDP ports and their routing state."""
 
     def __init__(self) -> None:
-        """Open none yet."""
         self._open: dict[int, tuple[socket.socket, Pair]] = {}
 
     def serve(self, table: Table) -> None:
-        """Open and close ports so that they are those of the table."""
+        """Open and close ports to match the table."""
         loop = asyncio.get_running_loop()
-        wanted = {
+        keys = {
             port: (base64.urlsafe_b64decode(f"{a}="), base64.urlsafe_b64decode(f"{b}="))
             for port, (a, b) in table.items()
         }
-        for port, (opened, pair) in list(self._open.items()):
-            if wanted.get(port) != pair.keys:
-                loop.remove_reader(opened)
-                opened.close()
+        for port, (sock, router) in list(self._open.items()):
+            if keys.get(port) != router.keys:
+                loop.remove_reader(sock)
+                sock.close()
                 del self._open[port]
-        for port in wanted.keys() - self._open.keys():
+        for port in keys.keys() - self._open.keys():
             try:
-                opened = _listen(port)
+                sock = _listen(port)
             except OSError as error:
-                sys.stderr.write(f"cannot pass on at UDP port {port}: {error}\n")
+                sys.stderr.write(f"cannot relay on UDP port {port}: {error}\n")
                 continue
-            pair = Pair(keys=wanted[port])
-            self._open[port] = opened, pair
-            loop.add_reader(opened, _pass_on, opened, pair)
+            router = Pair(keys=keys[port])
+            self._open[port] = sock, router
+            loop.add_reader(sock, _forward, sock, router)
 
     async def watch(self) -> None:
-        """Say who hears each other, until cancelled."""
-        told: list[int] = []
+        """Print the active ports whenever they change, until cancelled."""
+        reported: list[int] = []
         while True:
             await asyncio.sleep(LOOK_EVERY)
-            for _, pair in self._open.values():
-                pair.look()
-            now = sorted(port for port, (_, e) in self._open.items() if e.is_passing)
-            if now != told:
-                sys.stdout.write(f"{msgspec.json.encode(now).decode()}\n")
+            for _, router in self._open.values():
+                router.look()
+            active = sorted(port for port, (_, e) in self._open.items() if e.is_passing)
+            if active != reported:
+                sys.stdout.write(f"{msgspec.json.encode(active).decode()}\n")
                 sys.stdout.flush()
-                told = now
+                reported = active
 
 
 def _listen(port: int) -> socket.socket:
     is_dual = socket.has_dualstack_ipv6()
     family = socket.AF_INET6 if is_dual else socket.AF_INET
-    opened = socket.socket(family, socket.SOCK_DGRAM)
-    opened.settimeout(0)
+    sock = socket.socket(family, socket.SOCK_DGRAM)
+    sock.settimeout(0)
     if is_dual:
-        opened.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 0)
-    opened.bind(("", port))
-    return opened
+        sock.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 0)
+    sock.bind(("", port))
+    return sock
 
 
-def _pass_on(opened: socket.socket, pair: Pair) -> None:
+def _forward(sock: socket.socket, router: Pair) -> None:
     for _ in range(AT_ONCE):
         try:
-            datagram, source = opened.recvfrom(DATAGRAM_MAX)
-        except OSError:  # none is left, or somebody is gone
+            datagram, source = sock.recvfrom(DATAGRAM_MAX)
+        except OSError:  # no datagram is left, or a peer is unreachable
             return
-        for target in pair.take(datagram, source[:2]):
-            with suppress(OSError):  # lost, as datagrams are
-                opened.sendto(datagram, target)
+        for target in router.take(datagram, source[:2]):
+            with suppress(OSError):  # UDP tolerates loss
+                sock.sendto(datagram, target)
 
 
 async def main() -> None:
-    """Serve what stdin says until it ends."""
+    """Apply the port tables from stdin until it closes."""
     relay, reader = Relay(), asyncio.StreamReader(limit=TABLE_MAX)
     await asyncio.get_running_loop().connect_read_pipe(
         lambda: asyncio.StreamReaderProtocol(reader), sys.stdin

@@ -17,7 +17,7 @@ def test_two_sites_that_hear_each_other_are_told_once():
     ledger.others[type(plan)] = {"home": plan}
     heard, none = frozenset({PORT}), frozenset()
     ((text, parts),) = loop.news(ledger, none, heard)
-    assert (text, parts["site"]) == ("hears site lab at the relay", "home")
+    assert (text, parts["site"]) == ("relay link to site lab is up", "home")
     ((text, _),) = loop.news(ledger, heard, none)
-    assert text.startswith("does not hear")
+    assert text.endswith("is down")
     assert list(loop.news(ledger, heard, heard)) == []
