@@ -1,1 +1,1 @@
-"""Open this to change waves, turns, verdicts and proofs of new versions."""
+"""Rollouts at the hub: waves, disruption budgets, health checks and rollback."""

@@ -1,15 +1,14 @@
-"""What a failure in a rollout means: whose fault it is, as far as anybody can tell.
+"""Decides whether a replica's failure counts against the new revision.
 
-- A device that failed the old version already says nothing about the new one: it is
-  updated in its turn, and neither waited for nor blamed.
-- Every other failure counts, until the rollout is done: a device that comes back long
-  after and fails goes back alone, not with the whole fleet.
-- A device that was not seen well before, because it was away or because the memory of
-  it was lost, is judged by how it does afterwards: one that does well with the old
-  version did not fail it before; one that fails it too, or is not well in it within
-  the deadline, did.
-- A bad slot that was assigned the old version was blamed already: only going back does
-  that. So a hub that lost its memory goes on going back.
+- A device that already failed with the old revision proves nothing about the new one.
+  It is updated as usual, but neither waited for nor counted.
+- Every other failure counts until the rollout is done. A device that comes back later
+  and fails rolls back alone, not with the whole fleet.
+- If a device was never seen healthy before (it was offline, or the record was lost),
+  its behaviour after rolling back decides. If it is healthy with the old revision, the
+  failure counts. If it fails again or misses the deadline, the failure does not count.
+- A failed slot that was assigned the old revision has already been counted, since only
+  a rollback does that. So a hub that lost its record continues the rollback.
 """
 
 import msgspec
@@ -19,88 +18,90 @@ from msgspec.structs import replace
 from hub.rollouts.shapes import Fleet, Memory, Moment, Unit
 
 FAILING_FOR = 30.0
-"""Seconds after which one that fails with the old version again counts as one that did
-before: a port or a file that the new one left may take a moment to be free."""
+"""Seconds that a replica may fail on the old revision before it counts as having failed
+before. A port or file left by the new revision may take a moment to be freed."""
 
 
 class Judgement(Struct, frozen=True, kw_only=True):
-    """What is known of failures now, and the units the version is blamed for."""
+    """The updated rollout memory, and the units whose failure counts."""
 
     memory: Memory
     blamed: tuple[Unit, ...] = ()
 
 
 def begin(fleet: Fleet, now: float) -> Memory:
-    """Return the memory of a rollout at its first step, or when it was lost."""
-    failing = {unit.slot for unit in fleet.units if _fails_before(fleet, unit)}
+    """Return the memory for a new rollout, or for one whose record was lost."""
+    failing = {unit.slot for unit in fleet.units if _is_failing_on_old(fleet, unit)}
     unseen = [
         unit.slot
         for unit in fleet.units
-        if not (unit.proved or unit.is_new or _is_well_before(fleet, unit))
+        if not (unit.proved or unit.is_new or _is_healthy_on_old(fleet, unit))
         and unit.slot not in failing
     ]
     return Memory(
         since=now,
         progress_at=now,
         failing=tuple(sorted(failing)),
-        harmless=_late(fleet),
+        harmless=_late_failures(fleet),
         unseen=tuple(unseen),
         control=fleet.control.version if fleet.control else 0,
     )
 
 
-def judge(moment: Moment) -> Judgement:
-    """Return what the failures of the units mean."""
-    found = Judgement(memory=_seen(moment.fleet, moment.memory))
-    for unit in moment.fleet.units:
-        if unit.bad and unit.slot not in found.memory.excused:
-            found = _with(found, moment, unit)
-    return found
+def judge(inputs: Moment) -> Judgement:
+    """Classify the failures of all units."""
+    analysis = Judgement(memory=_refresh_memory(inputs.fleet, inputs.memory))
+    for unit in inputs.fleet.units:
+        if unit.bad and unit.slot not in analysis.memory.excused:
+            analysis = _add_failure(analysis, inputs, unit)
+    return analysis
 
 
-def _with(found: Judgement, moment: Moment, unit: Unit) -> Judgement:
-    """Return the judgement with one more failure in it."""
-    memory, fleet = found.memory, moment.fleet
+def _add_failure(analysis: Judgement, inputs: Moment, unit: Unit) -> Judgement:
+    """Return the analysis with one more failed unit classified."""
+    memory, fleet = analysis.memory, inputs.fleet
     if memory.verdict == "done":
         harmless = (*memory.harmless, unit.slot)
-        return replace(found, memory=changed(memory, harmless=harmless))
+        return replace(analysis, memory=changed(memory, harmless=harmless))
     if unit.slot not in memory.unseen or unit.assigned not in {0, fleet.version}:
-        return replace(found, blamed=(*found.blamed, unit))
-    is_back = unit.has != fleet.version
-    since = memory.doubted.get(unit.slot, moment.now)
-    is_open = not (is_back and unit.healthy)
-    if is_open and moment.now < _doubted_until(moment, unit, since):
+        return replace(analysis, blamed=(*analysis.blamed, unit))
+    is_rolled_back = unit.has != fleet.version
+    since = memory.doubted.get(unit.slot, inputs.now)
+    is_undecided = not (is_rolled_back and unit.healthy)
+    if is_undecided and inputs.now < _undecided_until(inputs, unit, since):
         doubted = {**memory.doubted, unit.slot: since}
-        return replace(found, memory=changed(memory, doubted=doubted))
-    if is_open and is_back:
-        return replace(found, memory=_excused(memory, unit))
-    return replace(found, blamed=(*found.blamed, unit))
+        return replace(analysis, memory=changed(memory, doubted=doubted))
+    if is_undecided and is_rolled_back:
+        return replace(analysis, memory=_mark_failing_before(memory, unit))
+    return replace(analysis, blamed=(*analysis.blamed, unit))
 
 
-def _excused(memory: Memory, unit: Unit) -> Memory:
-    """Return the memory with a unit that failed the version before as well."""
+def _mark_failing_before(memory: Memory, unit: Unit) -> Memory:
+    """Record that a unit also fails with the previous revision."""
     doubted = {slot: at for slot, at in memory.doubted.items() if slot != unit.slot}
     return changed(memory, failing=(*memory.failing, unit.slot), doubted=doubted)
 
 
-def _doubted_until(moment: Moment, unit: Unit, since: float) -> float:
-    """Return when it is said what a failure means, if the unit stays as it is."""
-    fails_now = unit.has != moment.fleet.version and unit.is_failing
-    patience = moment.rollout.progress_deadline
-    return since + (min(FAILING_FOR, patience) if fails_now else patience)
+def _undecided_until(inputs: Moment, unit: Unit, since: float) -> float:
+    """Return when an undecided failure is classified, if the unit does not change."""
+    fails_now = unit.has != inputs.fleet.version and unit.is_failing
+    deadline = inputs.rollout.progress_deadline
+    return since + (min(FAILING_FOR, deadline) if fails_now else deadline)
 
 
-def _seen(fleet: Fleet, memory: Memory) -> Memory:
-    """Return the memory with what the units show now, without what is over."""
+def _refresh_memory(fleet: Fleet, memory: Memory) -> Memory:
+    """Update the memory from the units' current state, dropping stale entries."""
     units = {unit.slot: unit for unit in fleet.units}
     unseen, failing = set(memory.unseen), set(memory.failing)
-    well = {
+    healthy = {
         slot
         for slot, unit in units.items()
-        if unit.proved or _is_well_before(fleet, unit)
+        if unit.proved or _is_healthy_on_old(fleet, unit)
     }
-    ill = {slot for slot in unseen & units.keys() if _fails_before(fleet, units[slot])}
-    ends = {slot for slot, unit in units.items() if unit.proved or unit.bad}
+    unhealthy = {
+        slot for slot in unseen & units.keys() if _is_failing_on_old(fleet, units[slot])
+    }
+    finished = {slot for slot, unit in units.items() if unit.proved or unit.bad}
     doubted = {
         slot: since
         for slot, since in memory.doubted.items()
@@ -108,30 +109,30 @@ def _seen(fleet: Fleet, memory: Memory) -> Memory:
     }
     return changed(
         memory,
-        unseen=tuple(sorted((unseen & units.keys()) - well - ill)),
-        failing=tuple(sorted(((failing & units.keys()) | ill) - well)),
+        unseen=tuple(sorted((unseen & units.keys()) - healthy - unhealthy)),
+        failing=tuple(sorted(((failing & units.keys()) | unhealthy) - healthy)),
         harmless=tuple(s for s in memory.harmless if s in units and units[s].bad),
-        new=tuple(s for s in memory.new if s in units and s not in ends),
+        new=tuple(s for s in memory.new if s in units and s not in finished),
         doubted=doubted,
     )
 
 
-def _is_well_before(fleet: Fleet, unit: Unit) -> bool:
-    """Return whether a unit does well with the version it had before."""
-    is_before = not (fleet.is_given(unit) or unit.bad)
-    return is_before and unit.online and unit.healthy
+def _is_healthy_on_old(fleet: Fleet, unit: Unit) -> bool:
+    """Return whether a unit is healthy on its previous revision."""
+    is_on_old = not (fleet.is_given(unit) or unit.bad)
+    return is_on_old and unit.online and unit.healthy
 
 
-def _fails_before(fleet: Fleet, unit: Unit) -> bool:
-    """Return whether a unit fails with the version it had before."""
-    is_before = not (fleet.is_given(unit) or unit.bad)
-    return is_before and unit.online and unit.is_failing
+def _is_failing_on_old(fleet: Fleet, unit: Unit) -> bool:
+    """Return whether a unit is failing on its previous revision."""
+    is_on_old = not (fleet.is_given(unit) or unit.bad)
+    return is_on_old and unit.online and unit.is_failing
 
 
-def _late(fleet: Fleet) -> tuple[str, ...]:
-    """Return the bad ones of a rollout that is over: they came long after the others.
+def _late_failures(fleet: Fleet) -> tuple[str, ...]:
+    """Return the failed slots of a finished rollout, which were updated late.
 
-    Going back would have left its mark on them.
+    Had there been a rollback, they would have been assigned the old revision.
     """
     others = [unit for unit in fleet.units if unit.online and not unit.bad]
     is_over = bool(others) and all(unit.proved for unit in others)
@@ -141,5 +142,5 @@ def _late(fleet: Fleet) -> tuple[str, ...]:
 
 
 def changed(memory: Memory, **changes: object) -> Memory:
-    """Return a memory that differs in these fields."""
+    """Return a copy of the memory with these fields changed."""
     return msgspec.structs.replace(memory, **changes)

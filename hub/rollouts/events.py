@@ -1,4 +1,4 @@
-"""What is told of rollouts: the events between one decision and the next."""
+"""Builds the rollout events for what changed between two decisions."""
 
 from collections.abc import Iterator, Mapping
 
@@ -11,73 +11,73 @@ Courses = Mapping[str, Course]
 
 
 def of(before: Memories, after: Courses) -> Iterator[tuple[str, str]]:
-    """Yield deployment and sentence for everything that was remembered otherwise."""
-    for name, course in sorted(after.items()):
-        known = before.get(name)
-        if known is not None and known.version == course.fleet.version:
-            yield from ((name, text) for text in _news(course, known.memory))
+    """Yield (deployment, event text) for each new wave and each change of phase."""
+    for name, rollout in sorted(after.items()):
+        record = before.get(name)
+        if record is not None and record.version == rollout.fleet.version:
+            yield from ((name, text) for text in _changes(rollout, record.memory))
         else:
-            yield name, _opened(course)
+            yield name, _wave_text(rollout)
 
 
 def stranded(
-    before: Mapping[str, Evidence], after: Mapping[str, Evidence], courses: Courses
+    before: Mapping[str, Evidence], after: Mapping[str, Evidence], rollouts: Courses
 ) -> Iterator[tuple[str, str]]:
-    """Yield deployment and sentence where devices need the operator's word anew."""
-    for name, found in sorted(after.items()):
-        known = before.get(name)
-        is_same = known is not None and known.version == found.version
-        told = known.stranded if known is not None and is_same else ()
-        new = [node for node in found.stranded if node not in told]
+    """Yield (deployment, event text) for devices that newly need an operator's help."""
+    for name, evidence in sorted(after.items()):
+        previous = before.get(name)
+        is_same = previous is not None and previous.version == evidence.version
+        reported = previous.stranded if previous is not None and is_same else ()
+        new = [node for node in evidence.stranded if node not in reported]
         if new:
-            yield name, _stranded(courses[name], few(new))
+            yield name, _blocked_text(rollouts[name], few(new))
 
 
-def _stranded(course: Course, who: str) -> str:
-    fleet = course.fleet
-    what, word = f"revision {fleet.version}", f"edgectl rollout {{}} {fleet.deployment}"
-    if course.stage.memory.is_back:
-        why = "no report of its failure is left that counts"
-        return f"{what} stays on {who}: {why}; `{word.format('abort')}` ends it there"
-    why = "no proof of it is left that counts"
-    return f"{what} cannot reach {who}: {why}; `{word.format('promote')}` does without"
+def _blocked_text(rollout: Course, names: str) -> str:
+    name, revision = rollout.fleet.deployment, f"revision {rollout.fleet.version}"
+    if rollout.stage.memory.is_back:
+        problem = f"{revision} stays on {names}: no valid report of its failure is left"
+        return f"{problem}; `edgectl rollout abort {name}` rolls it back"
+    problem = f"{revision} cannot reach {names}: no valid health proof is left"
+    return f"{problem}; `edgectl rollout promote {name}` overrides this"
 
 
-def _news(course: Course, before: Memory) -> Iterator[str]:
-    memory = course.stage.memory
+def _changes(rollout: Course, before: Memory) -> Iterator[str]:
+    memory = rollout.stage.memory
     if memory.wave > before.wave:
-        yield _opened(course)
+        yield _wave_text(rollout)
     if memory.phase != before.phase:
-        yield _turned(course, before)
+        yield _phase_text(rollout, before)
 
 
-def _opened(course: Course) -> str:
-    wave, waves = course.stage.memory.wave + 1, len(course.terms.rollout.waves)
-    return f"revision {course.fleet.version}: wave {wave} of {waves} is open"
+def _wave_text(rollout: Course) -> str:
+    wave, waves = rollout.stage.memory.wave + 1, len(rollout.terms.rollout.waves)
+    return f"revision {rollout.fleet.version}: wave {wave} of {waves} started"
 
 
-def _turned(course: Course, before: Memory) -> str:
-    """Return what a rollout came to, a sentence."""
-    memory, fleet = course.stage.memory, course.fleet
+def _phase_text(rollout: Course, before: Memory) -> str:
+    """Describe the phase that a rollout has entered."""
+    memory, fleet = rollout.stage.memory, rollout.fleet
     why = f": {memory.reason}" if memory.reason else ""
-    said = {
-        "rolling": "goes on" if before.phase != "waiting" else "begins, in its window",
-        "waiting": "waits for its window",
+    texts = {
+        "rolling": "resumed" if before.phase != "waiting" else "started in its window",
+        "waiting": "is waiting for its rollout window",
         "paused": f"is paused{why}",
-        "promotable": f"waits for its promote{why}",
+        "promotable": f"is ready to be promoted{why}",
         "done": f"is done{why}",
-        "going-back": f"goes back to {_before(course)}{why}",
-        "failed": f"failed, {_back(course)}{why}",
-        "aborted": f"was aborted, {_back(course)}",
+        "going-back": f"is rolling back to {_fallback_text(rollout)}{why}",
+        "failed": f"failed, {_rollback_text(rollout)}{why}",
+        "aborted": f"was aborted, {_rollback_text(rollout)}",
     }
-    return f"revision {fleet.version} {said[memory.phase]}"
+    return f"revision {fleet.version} {texts[memory.phase]}"
 
 
-def _back(course: Course) -> str:
-    """Return who is back at the version before."""
-    left = few(course.fleet.left)
-    return f"all{f' but {left}' if left else ''} are back at {_before(course)}"
+def _rollback_text(rollout: Course) -> str:
+    """Describe which devices have rolled back."""
+    remaining = few(rollout.fleet.left)
+    devices = f"all devices but {remaining}" if remaining else "all devices"
+    return f"{devices} rolled back to {_fallback_text(rollout)}"
 
 
-def _before(course: Course) -> str:
-    return f"revision {course.fleet.fallback}"
+def _fallback_text(rollout: Course) -> str:
+    return f"revision {rollout.fleet.fallback}"

@@ -1,17 +1,17 @@
-"""What goes with an assignment so that its device believes it: signed evidence.
+"""Selects the signed health reports that justify a rollout step to a device.
 
-- A device of a later wave gets reports of devices that proved the version, and who they
-  are: vouchers and members, in the order of judging.
-- A device that has to go back gets reports of devices where the version is bad.
-- The operator's newest word, where it lets a device change or go back; other words are
-  for the hub.
+- A device in a later wave gets reports from devices on which the revision passed its
+  health checks, preceded by their vouchers and member documents.
+- A device that must roll back gets reports from devices on which the revision failed.
+- It also gets the operator's latest control document, if that promotes or aborts. Other
+  controls concern only the hub.
 
-Reports change all the time. Those chosen when a wave opened are kept, on disk as well:
-every new one would be news to a thousand devices, and who gave them may be drained by
-then. Others are chosen when one of them counts no longer.
+Reports change constantly, so those selected when a wave started are kept and stored.
+Each new one would be sent to a thousand devices, and its author may be drained by then.
+Replacements are selected only when one becomes invalid.
 
-A device gets only reports that it can read. So there are enough for the readers of each
-schema number, where devices gave such; newer devices read those for older ones, too.
+A device gets only reports that it can read, so enough are selected for each schema
+number, where available. Newer devices can read the older reports too.
 """
 
 from collections.abc import Iterable, Iterator, Mapping
@@ -33,7 +33,7 @@ from hub.rollouts.under_way import Course
 
 
 class Proof(Struct, frozen=True, kw_only=True):
-    """A report as it was chosen, by a device that was this member then."""
+    """A selected health report, with the identity that its device had at the time."""
 
     device: str
     node: str
@@ -43,30 +43,30 @@ class Proof(Struct, frozen=True, kw_only=True):
 
     @property
     def schema(self) -> int:
-        """Return the schema number that it takes to read the report."""
+        """Return the schema number needed to read the report."""
         return self.report.schema
 
 
 class Evidence(Struct, frozen=True, kw_only=True):
-    """What is known of one version, as reports that can be sent on."""
+    """The health reports selected for one revision; stored in the database."""
 
     version: int
     waves: Mapping[int, tuple[Proof, ...]] = field(default_factory=dict)
-    """Wave → what opened it."""
+    """Wave → the reports that justify starting it."""
     bad: tuple[Proof, ...] = ()
     stranded: tuple[str, ...] = ()
-    """Devices that would not believe what is left of it, and have to change still."""
+    """Devices that still have to change but would reject the remaining evidence."""
 
     @property
     def proofs(self) -> Iterator[Proof]:
-        """Yield all of them."""
+        """Yield all selected reports."""
         yield from self.bad
         for proofs in self.waves.values():
             yield from proofs
 
 
 class Sources(Struct, frozen=True, kw_only=True):
-    """Where documents are, and the evidence chosen of them."""
+    """The documents and reports to select evidence from, and the current selection."""
 
     ledger: Ledger
     shelf: Shelf
@@ -78,175 +78,194 @@ class Sources(Struct, frozen=True, kw_only=True):
 
 
 class Brought(Struct, frozen=True, kw_only=True):
-    """What a device's assignment comes with."""
+    """The rollout evidence that accompanies one device's assignment."""
 
     documents: tuple[Kept, ...] = ()
     spare: frozenset[str] = frozenset()
-    """Digests of what it may have come with before."""
+    """Digests of the evidence that it may have been sent before."""
 
 
 def gather(sources: Sources) -> dict[str, Evidence]:
-    """Return the evidence of every rollout: what was chosen before stays."""
+    """Return the evidence for every rollout, keeping earlier selections."""
     return {
-        name: _gathered(sources, course, sources.evidence.get(name))
-        for name, course in sources.courses.items()
+        name: _select(sources, state, sources.evidence.get(name))
+        for name, state in sources.courses.items()
     }
 
 
 def brought(
-    sources: Sources, standing: Standing, assignment: Assignment | None
+    sources: Sources, status: Standing, assignment: Assignment | None
 ) -> Brought:
-    """Return what a device needs beside its assignment."""
-    staged = _staged(sources, standing, assignment)
-    if assignment is None or not staged:
+    """Return the evidence that a device needs to accept its assignment."""
+    names = _relevant_rollouts(sources, status, assignment)
+    if assignment is None or not names:
         return Brought()
-    words = [
-        each for name in staged for each in standing.readable(_word(sources, name))
+    controls = [
+        each
+        for name in names
+        for each in status.readable(_control_document(sources, name))
     ]
     needed = [
         proof
-        for name in staged
-        for proof in standing.readable(_needed(sources, name, standing, assignment))
-        if proof.device != standing.device
+        for name in names
+        for proof in status.readable(_needed_proofs(sources, name, status, assignment))
+        if proof.device != status.device
     ]
-    known = [each for name in staged for each in sources.evidence[name].proofs]
+    all_proofs = [each for name in names for each in sources.evidence[name].proofs]
     return Brought(
-        documents=(*words, *_documents(sources, needed)),
-        spare=frozenset(each.digest for each in _documents(sources, known)),
+        documents=(*controls, *_documents(sources, needed)),
+        spare=frozenset(each.digest for each in _documents(sources, all_proofs)),
     )
 
 
-def _staged(
-    sources: Sources, standing: Standing, assignment: Assignment | None
+def _relevant_rollouts(
+    sources: Sources, status: Standing, assignment: Assignment | None
 ) -> list[str]:
-    """Return the rollouts that concern a device, also where it is to run no more."""
-    runs = standing.heard.report.replicas if standing.heard else ()
+    """Return the rollouts that affect a device, including replicas it must stop."""
+    running = status.heard.report.replicas if status.heard else ()
     names = {each.deployment for each in (assignment.replicas if assignment else ())}
-    return sorted(names.union(e.deployment for e in runs) & sources.courses.keys())
+    return sorted(names.union(e.deployment for e in running) & sources.courses.keys())
 
 
-def _gathered(sources: Sources, course: Course, before: Evidence | None) -> Evidence:
-    fleet, memory = course.fleet, course.stage.memory
-    rollout, name = course.terms.rollout, fleet.deployment
+def _select(sources: Sources, state: Course, before: Evidence | None) -> Evidence:
+    fleet, memory = state.fleet, state.stage.memory
+    rollout, name = state.terms.rollout, fleet.deployment
     if before is None or before.version != fleet.version:
         before = Evidence(version=fleet.version)
     waves = {
-        wave: _opened(sources, course, before.waves.get(wave, ()), wave)
+        wave: _wave_proofs(sources, state, before.waves.get(wave, ()), wave)
         for wave in range(1, memory.wave + 1)
     }
     bad = before.bad
     if memory.verdict == "failed":
-        bad = _kept(sources, bad)
-        for number in schemas.numbers():
-            if not any(devices.readable(bad, number)):
-                said = _told_to(sources, _failed(sources, fleet), number)
-                bad += _chosen(sources, evidence.pick(name, rollout, 0, said))
-    found = Evidence(version=fleet.version, waves=waves, bad=bad)
-    return replace(found, stranded=_stranded(sources, course, found))
+        bad = _still_valid(sources, bad)
+        for schema in schemas.numbers():
+            if not any(devices.readable(bad, schema)):
+                failures = _readable_results(
+                    sources, _failure_results(sources, fleet), schema
+                )
+                bad += _current_proofs(
+                    sources, evidence.pick(name, rollout, 0, failures)
+                )
+    selected = Evidence(version=fleet.version, waves=waves, bad=bad)
+    return replace(selected, stranded=_blocked_devices(sources, state, selected))
 
 
-def _stranded(sources: Sources, course: Course, found: Evidence) -> tuple[str, ...]:
-    """Return who has to change and lacks a cause that only the operator can give.
+def _blocked_devices(
+    sources: Sources, state: Course, selected: Evidence
+) -> tuple[str, ...]:
+    """Return the devices that must change but now need an operator's order for it.
 
-    Proofs of devices that were revoked since count for nothing, nor does what a device
+    Proofs from devices that were revoked since do not count, nor do those that a device
     cannot read.
     """
-    fleet, memory = course.fleet, course.stage.memory
+    fleet, memory = state.fleet, state.stage.memory
     if memory.is_back:
-        told = {n for n in schemas.numbers() if any(devices.readable(found.bad, n))}
+        informed = {
+            n for n in schemas.numbers() if any(devices.readable(selected.bad, n))
+        }
         waiting = () if fleet.is_aborted else fleet.left
-        left = {node for node in waiting if _reads(sources, node) not in told}
-        return tuple(sorted(left - {unit.node for unit in fleet.units if unit.bad}))
-    shut = {
-        (wave, number)
+        blocked = {
+            node for node in waiting if _device_schema(sources, node) not in informed
+        }
+        return tuple(sorted(blocked - {unit.node for unit in fleet.units if unit.bad}))
+    closed = {
+        (wave, schema)
         for wave in range(1, memory.wave + 1)
-        for number in schemas.numbers()
-        if not _is_open(course, found, wave, number)
+        for schema in schemas.numbers()
+        if not _is_wave_justified(state, selected, wave, schema)
     }
-    behind = (u for u in fleet.units if shut and u.has != fleet.version and not u.bad)
-    stuck = {u.node for u in behind if (u.wave, _reads(sources, u.node)) in shut}
+    behind = (u for u in fleet.units if closed and u.has != fleet.version and not u.bad)
+    stuck = {
+        u.node for u in behind if (u.wave, _device_schema(sources, u.node)) in closed
+    }
     return tuple(sorted(stuck))
 
 
-def _reads(sources: Sources, node: str) -> int:
-    """Return the schema number that a device reads, of those known here."""
+def _device_schema(sources: Sources, node: str) -> int:
+    """Return a device's schema number, capped at the newest that the hub knows."""
     enrolled = sources.ledger.member_named(node)
-    heard = sources.heard.get(enrolled.member.device) if enrolled else None
-    number = schemas.read(heard.report.schemas) if heard else schemas.FIRST
-    return min(number, schemas.newest())
+    latest = sources.heard.get(enrolled.member.device) if enrolled else None
+    schema = schemas.read(latest.report.schemas) if latest else schemas.FIRST
+    return min(schema, schemas.newest())
 
 
-def _is_open(course: Course, found: Evidence, wave: int, number: int) -> bool:
-    """Return whether a device of a wave may change by what it is sent and reads."""
-    word = course.fleet.control
-    if word is not None and word.wave >= wave:
+def _is_wave_justified(
+    state: Course, selected: Evidence, wave: int, schema: int
+) -> bool:
+    """Return whether the evidence that a wave's devices can read is sufficient."""
+    control = state.fleet.control
+    if control is not None and control.wave >= wave:
         return True
-    proofs = devices.readable(found.waves.get(wave, ()), number)
-    return _is_enough(course, proofs, wave)
+    proofs = devices.readable(selected.waves.get(wave, ()), schema)
+    return _is_enough(state, proofs, wave)
 
 
-def _is_enough(course: Course, proofs: Iterable[Proof], wave: int) -> bool:
-    said = [Seen(node=each.node, proved=True) for each in proofs]
-    name, rollout = course.fleet.deployment, course.terms.rollout
-    return evidence.is_enough(name, rollout, wave, said)
+def _is_enough(state: Course, proofs: Iterable[Proof], wave: int) -> bool:
+    results = [Seen(node=each.node, proved=True) for each in proofs]
+    name, rollout = state.fleet.deployment, state.terms.rollout
+    return evidence.is_enough(name, rollout, wave, results)
 
 
-def _failed(sources: Sources, fleet: Fleet) -> list[Seen]:
-    """Return what devices say where the version is bad.
+def _failure_results(sources: Sources, fleet: Fleet) -> list[Seen]:
+    """Return the results of the devices on which the revision failed.
 
-    Not only those with a unit: what failed may be a slot that the version before does
-    not have, and with the verdict it has a place no more.
+    This includes devices without a unit: the failed slot may not exist in the previous
+    revision, and so has no place after the rollback starts.
     """
-    said = (
+    results = (
         evidence.seen(each.report, fleet.deployment, fleet.version)
         for device, each in sources.heard.items()
         if not sources.ledger.is_revoked(device)
     )
-    return [each for each in said if each is not None and each.bad]
+    return [each for each in results if each is not None and each.bad]
 
 
-def _opened(
-    sources: Sources, course: Course, before: tuple[Proof, ...], wave: int
+def _wave_proofs(
+    sources: Sources, state: Course, before: tuple[Proof, ...], wave: int
 ) -> tuple[Proof, ...]:
-    """Return what opens a wave: what was chosen before, and more if it is too little.
+    """Return a wave's proofs: the earlier selection, topped up if insufficient.
 
-    A wave that was promoted is open before there is enough.
+    A promoted wave can start before there are enough.
     """
-    found = _kept(sources, before)
-    name, rollout = course.fleet.deployment, course.terms.rollout
-    for number in schemas.numbers():
-        kept = tuple(devices.readable(found, number))
-        if _is_enough(course, kept, wave):
+    selected = _still_valid(sources, before)
+    name, rollout = state.fleet.deployment, state.terms.rollout
+    for schema in schemas.numbers():
+        readable = tuple(devices.readable(selected, schema))
+        if _is_enough(state, readable, wave):
             continue
-        proved = [each for each in progress.seen(course.fleet.units) if each.proved]
-        known = {each.node for each in kept}
-        said = _told_to(sources, proved, number)
-        chosen = evidence.pick(name, rollout, wave, said)
-        more = _chosen(sources, (node for node in chosen if node not in known))
-        found += more[: evidence.PROOFS_MAX - len(kept)]
-    return found
+        proved = [each for each in progress.seen(state.fleet.units) if each.proved]
+        included = {each.node for each in readable}
+        candidates = _readable_results(sources, proved, schema)
+        chosen = evidence.pick(name, rollout, wave, candidates)
+        more = _current_proofs(
+            sources, (node for node in chosen if node not in included)
+        )
+        selected += more[: evidence.PROOFS_MAX - len(readable)]
+    return selected
 
 
-def _told_to(sources: Sources, said: Iterable[Seen], number: int) -> list[Seen]:
-    """Return what is said in reports that a device of a schema number reads."""
-    known = {each.node: each for each in said}
-    proofs = devices.readable(_chosen(sources, known), number)
-    return [known[each.node] for each in proofs]
+def _readable_results(
+    sources: Sources, results: Iterable[Seen], schema: int
+) -> list[Seen]:
+    """Return the results whose reports a device with this schema can read."""
+    by_node = {each.node: each for each in results}
+    proofs = devices.readable(_current_proofs(sources, by_node), schema)
+    return [by_node[each.node] for each in proofs]
 
 
-def _kept(sources: Sources, proofs: tuple[Proof, ...]) -> tuple[Proof, ...]:
-    """Return what of that which was chosen before still counts."""
-    return tuple(each for each in proofs if _counts(sources.ledger, each))
+def _still_valid(sources: Sources, proofs: tuple[Proof, ...]) -> tuple[Proof, ...]:
+    return tuple(each for each in proofs if _is_valid(sources.ledger, each))
 
 
-def _counts(ledger: Ledger, proof: Proof) -> bool:
+def _is_valid(ledger: Ledger, proof: Proof) -> bool:
     enrolled = ledger.members.get(proof.device)
     is_same = enrolled is not None and enrolled.digest == proof.member
     return is_same and not ledger.is_revoked(proof.device)
 
 
-def _chosen(sources: Sources, nodes: Iterable[str]) -> tuple[Proof, ...]:
-    found: list[Proof] = []
+def _current_proofs(sources: Sources, nodes: Iterable[str]) -> tuple[Proof, ...]:
+    proofs: list[Proof] = []
     for node in nodes:
         enrolled = sources.ledger.member_named(node)
         device = enrolled.member.device if enrolled else ""
@@ -254,58 +273,63 @@ def _chosen(sources: Sources, nodes: Iterable[str]) -> tuple[Proof, ...]:
         if enrolled and report and not sources.ledger.is_revoked(device):
             member = enrolled.digest
             proof = Proof(device=device, node=node, member=member, report=report)
-            found.append(proof)
-    return tuple(found)
+            proofs.append(proof)
+    return tuple(proofs)
 
 
-def _word(sources: Sources, name: str) -> Iterator[Kept]:
+def _control_document(sources: Sources, name: str) -> Iterator[Kept]:
     control = sources.courses[name].fleet.control
-    kept = sources.shelf.get(f"control/{name}")
-    is_heeded = control is not None and (control.action == "abort" or control.wave)
-    if kept is not None and is_heeded:
-        yield kept
+    cached = sources.shelf.get(f"control/{name}")
+    is_for_devices = control is not None and (control.action == "abort" or control.wave)
+    if cached is not None and is_for_devices:
+        yield cached
 
 
-def _needed(
-    sources: Sources, name: str, standing: Standing, assignment: Assignment
+def _needed_proofs(
+    sources: Sources, name: str, status: Standing, assignment: Assignment
 ) -> Iterable[Proof]:
-    """Return the evidence that a device lacks for a change it has not made yet."""
-    fleet, found = sources.courses[name].fleet, sources.evidence[name]
-    report = standing.heard.report if standing.heard else None
-    runs = _new(report.replicas if report else (), fleet)
-    given = _new(assignment.replicas, fleet)
-    # A slot that is to go goes back, too.
-    goes_on, goes_back = bool(given - runs), bool(runs - given)
+    """Return the evidence that a device needs for a change it has not made yet."""
+    fleet, selected = sources.courses[name].fleet, sources.evidence[name]
+    report = status.heard.report if status.heard else None
+    running = _slots_on_new_revision(report.replicas if report else (), fleet)
+    assigned = _slots_on_new_revision(assignment.replicas, fleet)
+    # Removing a slot of the new revision counts as a rollback too.
+    updates, rolls_back = bool(assigned - running), bool(running - assigned)
     rollout = sources.courses[name].terms.rollout
-    wave = wave_of(name, rollout, standing.name)
-    on = found.waves.get(wave, ()) if goes_on else ()
-    return (*on, *(found.bad if goes_back else ()))
+    wave = wave_of(name, rollout, status.name)
+    wave_proofs = selected.waves.get(wave, ()) if updates else ()
+    return (*wave_proofs, *(selected.bad if rolls_back else ()))
 
 
-def _new(found: Iterable[ReplicaPlace | ReplicaStatus], fleet: Fleet) -> set[str]:
-    """Return the slots that run the new version, or are to."""
+def _slots_on_new_revision(
+    replicas: Iterable[ReplicaPlace | ReplicaStatus], fleet: Fleet
+) -> set[str]:
+    """Return the slots that run, or are assigned, the new revision."""
     return {
         each.slot
-        for each in found
+        for each in replicas
         if each.deployment == fleet.deployment and each.version == fleet.version
     }
 
 
 def _documents(sources: Sources, proofs: Iterable[Proof]) -> tuple[Kept, ...]:
-    """Return proofs with who signed them, in the order of judging, each once.
+    """Return the proofs after their signers' documents, in verification order.
 
-    Two rollouts may have chosen different reports of one device: the older one goes
-    first, or it would be refused as rolled back.
+    Two rollouts may have selected different reports from one device. The older one must
+    come first, or the device would refuse it as a replay.
     """
-    ledger, shelf = sources.ledger, sources.shelf
-    found = {
+    ledger, cache = sources.ledger, sources.shelf
+    reports = {
         (each.device, each.report.counter, each.report.digest): each.report
         for each in proofs
         if each.device in ledger.members
     }
-    known = dict.fromkeys(device for device, _, _ in sorted(found))
-    vouchers = sorted({ledger.members[each].member.voucher for each in known})
+    signer_ids = dict.fromkeys(device for device, _, _ in sorted(reports))
+    vouchers = sorted({ledger.members[each].member.voucher for each in signer_ids})
     streams = [f"voucher/{each}" for each in vouchers]
-    streams += [f"member/{each}" for each in known]
-    signers = (shelf.get(stream) for stream in streams)
-    return (*(each for each in signers if each), *(found[key] for key in sorted(found)))
+    streams += [f"member/{each}" for each in signer_ids]
+    signers = (cache.get(stream) for stream in streams)
+    return (
+        *(each for each in signers if each),
+        *(reports[key] for key in sorted(reports)),
+    )

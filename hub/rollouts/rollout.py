@@ -1,22 +1,22 @@
-"""One step of a rollout: who may run the new version now, and how it stands.
+"""The rollout state machine: decides which slots get the new revision, or roll back.
 
 Rules (docs/adr/0011-rollouts.md):
 
-- Waves open one after the other and never close again (`hub.rollouts.progress`). Who of
-  the open ones may change at once is `hub.rollouts.turns`; what a failure means is
-  `hub.rollouts.blame`.
-- Devices that are offline block nothing: they get the new version when they are back.
-- Nobody's turn begins while it is not known who is online: one that is away would keep
-  the room of the others.
-- A failure takes everything back, or pauses, as the operator signed. So does an abort.
-  Once that is begun no slot gets the new version any more, whatever is said later.
-- A blue-green rollout whose new set is up waits for the operator's promote.
-- When nothing proves itself in time although it could, nobody knows: it pauses. A
-  newer resume or promote lets it go on.
-- A newer version has a memory of its own: whatever this one was doing is over.
+- Waves start in order and never close (`hub.rollouts.progress`). `hub.rollouts.budget`
+  limits how many units change at once, and `hub.rollouts.failures` decides which
+  failures count.
+- Offline devices block nothing; they get the new revision when they are back.
+- No update starts until the hub knows which devices are online, because an offline one
+  would use up the disruption budget.
+- A failure causes a rollback or a pause, as the manifest says. An abort causes a
+  rollback. Once a rollback has begun, no slot gets the new revision any more.
+- A blue-green rollout whose new replicas are healthy waits for the operator's promote.
+- If no unit passes its health checks within the deadline, the rollout pauses. A later
+  resume or promote continues it.
+- A newer revision starts its own rollout, which ends this one.
 
-A pure function of what is signed, reported and remembered. What it decided stays
-decided: stepping again without news changes nothing.
+This is a pure function of the signed documents, the reports and the stored memory.
+Repeating a step with the same input changes nothing.
 """
 
 import math
@@ -34,38 +34,37 @@ from hub.rollouts.turns import Turns
 
 
 def step(rollout: Rollout, memory: Memory | None, fleet: Fleet, now: float) -> Stage:
-    """Return where the rollout stands at ``now``, seconds since the epoch.
+    """Advance the rollout to ``now``, in seconds since the epoch.
 
-    ``memory`` is that of the last step's stage, None for the first and where it is
-    lost.
+    ``memory`` is from the previous step; None for the first step or if it was lost.
     """
-    known = memory or blame.begin(fleet, now)
-    moment = Moment(rollout=rollout, fleet=fleet, memory=known, now=now)
-    moment = replace(moment, memory=_awoken(moment))
-    moment = replace(moment, memory=_heeded(moment))
-    found = blame.judge(moment)
-    known = _sentenced(replace(moment, memory=found.memory), found.blamed)
-    moment = replace(moment, memory=known)
-    return _going_back(moment) if known.is_back else _going_on(moment)
+    updated = memory or blame.begin(fleet, now)
+    inputs = Moment(rollout=rollout, fleet=fleet, memory=updated, now=now)
+    inputs = replace(inputs, memory=_restart_timers(inputs))
+    inputs = replace(inputs, memory=_apply_control(inputs))
+    analysis = blame.judge(inputs)
+    updated = _apply_verdict(replace(inputs, memory=analysis.memory), analysis.blamed)
+    inputs = replace(inputs, memory=updated)
+    return _step_rollback(inputs) if updated.is_back else _step_forward(inputs)
 
 
-def _awoken(moment: Moment) -> Memory:
-    """Return the memory with all that runs begun anew, if the hub was down."""
-    memory, now = moment.memory, moment.now
+def _restart_timers(inputs: Moment) -> Memory:
+    """Restart all running timers if the hub was down."""
+    memory, now = inputs.memory, inputs.now
     if not memory.is_rested:
         return memory
     return changed(
         memory,
-        is_rested=not moment.is_told,
+        is_rested=not inputs.is_told,
         progress_at=now,
         changing=dict.fromkeys(memory.changing, now),
         doubted=dict.fromkeys(memory.doubted, now),
     )
 
 
-def _heeded(moment: Moment) -> Memory:
-    """Return the memory after the operator's newest word, if it is news."""
-    control, memory = moment.fleet.control, moment.memory
+def _apply_control(inputs: Moment) -> Memory:
+    """Apply the operator's latest control document, if it is new."""
+    control, memory = inputs.fleet.control, inputs.memory
     if control is None or control.version <= memory.control:
         return memory
     memory = changed(memory, control=control.version)
@@ -76,13 +75,13 @@ def _heeded(moment: Moment) -> Memory:
         paused="",
         accused=(),
         harmless=(*memory.harmless, *memory.accused),
-        progress_at=moment.now,
+        progress_at=inputs.now,
     )
 
 
-def _sentenced(moment: Moment, blamed: Sequence[Unit]) -> Memory:
-    """Return the memory after a failure or an abort, if there was one."""
-    fleet, memory = moment.fleet, moment.memory
+def _apply_verdict(inputs: Moment, blamed: Sequence[Unit]) -> Memory:
+    """Start a rollback or pause after a failure or an abort."""
+    fleet, memory = inputs.fleet, inputs.memory
     if memory.is_back:
         return memory
     if fleet.is_aborted:
@@ -90,171 +89,179 @@ def _sentenced(moment: Moment, blamed: Sequence[Unit]) -> Memory:
         return changed(memory, verdict="aborted", reason=reason, changing={})
     if not blamed:
         return memory
-    reason = _failed(fleet, blamed)
-    if moment.rollout.on_failure == "rollback":
+    reason = _failure_reason(fleet, blamed)
+    if inputs.rollout.on_failure == "rollback":
         return changed(memory, verdict="failed", reason=reason, changing={})
     accused = tuple(unit.slot for unit in blamed)
     return changed(memory, paused=reason, accused=accused)
 
 
-def _failed(fleet: Fleet, blamed: Sequence[Unit]) -> str:
+def _failure_reason(fleet: Fleet, blamed: Sequence[Unit]) -> str:
     first = min(blamed, key=lambda unit: (unit.node, unit.slot))
     why = f": {first.reason}" if first.reason else ""
     more = f" (and {len(blamed) - 1} more)" if len(blamed) > 1 else ""
-    about = f"{first.slot} failed at revision {fleet.version}"
-    return f"{about} on {first.node}{why}{more}"
+    failure = f"{first.slot} failed at revision {fleet.version}"
+    return f"{failure} on {first.node}{why}{more}"
 
 
-def _going_back(moment: Moment) -> Stage:
-    """Return the stage of a rollout that failed or was aborted."""
-    fleet, memory = moment.fleet, moment.memory
+def _step_rollback(inputs: Moment) -> Stage:
+    """Advance the rollback of a rollout that failed or was aborted."""
+    fleet, memory = inputs.fleet, inputs.memory
     candidates = [
         unit
         for unit in fleet.units
         if unit.online and unit.has_way_back and unit.assigned != fleet.fallback
-        if moment.is_told
+        if inputs.is_told
     ]
-    found = turns.back(moment, candidates)
-    versions = {unit.slot: _backward(fleet, unit, found) for unit in fleet.units}
-    is_over = memory.phase == memory.verdict or _is_back(moment, found)
+    budget = turns.back(inputs, candidates)
+    versions = {
+        unit.slot: _rollback_revision(fleet, unit, budget) for unit in fleet.units
+    }
+    is_over = memory.phase == memory.verdict or _is_rollback_complete(inputs, budget)
     phase: Phase = "going-back"
     if is_over:
         phase = "aborted" if memory.verdict == "aborted" else "failed"
-    stage = _stage(moment, phase, versions, found)
-    ends_at = None if is_over else _strays_until(moment)
-    return _woken(stage, moment, ends_at)
+    stage = _result(inputs, phase, versions, budget)
+    deadline = None if is_over else _stray_deadline(inputs)
+    return _with_wake_time(stage, inputs, deadline)
 
 
-def _backward(fleet: Fleet, unit: Unit, found: Turns) -> int:
-    """Return what a unit runs while everything goes back.
+def _rollback_revision(fleet: Fleet, unit: Unit, budget: Turns) -> int:
+    """Return the revision that a unit runs during a rollback.
 
-    What serves does so until it is its turn. One that is away is left alone, or all
-    of a site would change at once when it is back; but it never gets the new version.
+    A serving replica keeps running until its turn. An offline one is left alone, or a
+    whole site would change at once on reconnecting; but it never gets the new revision.
     """
     if not unit.has_way_back:
         return 0
-    has_taken_it = unit.has == fleet.version
-    if unit.slot in found.begins or not has_taken_it:
+    is_updated = unit.has == fleet.version
+    if unit.slot in budget.begins or not is_updated:
         return fleet.fallback
     return unit.assigned or fleet.fallback
 
 
-def _is_back(moment: Moment, found: Turns) -> bool:
-    """Return whether every unit that is here is well in the version before, or late."""
-    fleet, failing = moment.fleet, frozenset(moment.memory.failing)
-    if moment.now < (_strays_until(moment) or 0.0):
+def _is_rollback_complete(inputs: Moment, budget: Turns) -> bool:
+    """Return whether every online unit is healthy on the old revision or timed out."""
+    fleet, failing = inputs.fleet, frozenset(inputs.memory.failing)
+    if inputs.now < (_stray_deadline(inputs) or 0.0):
         return False
     for unit in fleet.units:
         if not (unit.online and unit.has_way_back) or unit.slot in failing:
             continue
-        since = found.changing.get(unit.slot)
-        is_told = unit.slot in found.begins  # with no turn: it went back alone
-        if since is None and fleet.is_given(unit) and not is_told:
+        since = budget.changing.get(unit.slot)
+        is_starting = unit.slot in budget.begins  # it had already rolled back alone
+        if since is None and fleet.is_given(unit) and not is_starting:
             return False
-        if since is not None and moment.now < moment.given_up_at(since):
+        if since is not None and inputs.now < inputs.given_up_at(since):
             return False
     return True
 
 
-def _strays_until(moment: Moment) -> float | None:
-    """Return until when slots are waited for that the version before does not have."""
-    if not any(each.online for each in moment.fleet.strays):
+def _stray_deadline(inputs: Moment) -> float | None:
+    """Return how long to wait for slots that the previous revision does not have."""
+    if not any(each.online for each in inputs.fleet.strays):
         return None
-    memory = moment.memory
-    began_at = max(memory.since, memory.progress_at)
+    memory = inputs.memory
+    started_at = max(memory.since, memory.progress_at)
     is_begun = memory.phase == "going-back"
-    return moment.given_up_at(began_at if is_begun else moment.now)
+    return inputs.given_up_at(started_at if is_begun else inputs.now)
 
 
-def _going_on(moment: Moment) -> Stage:
-    """Return the stage of a rollout that nothing speaks against so far."""
-    halted = _halted(moment)
-    known = progress.advance(moment, is_halted=bool(halted))
-    moment = replace(moment, memory=known)
-    opens = _opens(moment)
-    is_timed = moment.is_told and not halted
-    known, ends_at = progress.timed(moment, opens, is_halted=not is_timed)
-    if ends_at is not None and ends_at <= moment.now:
-        halted, ends_at = progress.stalled(moment, opens), None
-        known = changed(known, paused=halted)
-    moment = replace(moment, memory=known)
-    is_kept = bool(halted or moment.memory.doubted) and known.verdict != "done"
+def _step_forward(inputs: Moment) -> Stage:
+    """Advance a rollout that has not failed so far."""
+    halted = _pause_reason(inputs)
+    updated = progress.advance(inputs, is_halted=bool(halted))
+    inputs = replace(inputs, memory=updated)
+    windows = _window_times(inputs)
+    is_timed = inputs.is_told and not halted
+    updated, deadline = progress.timed(inputs, windows, is_halted=not is_timed)
+    if deadline is not None and deadline <= inputs.now:
+        halted, deadline = progress.stalled(inputs, windows), None
+        updated = changed(updated, paused=halted)
+    inputs = replace(inputs, memory=updated)
+    is_held = bool(halted or inputs.memory.doubted) and updated.verdict != "done"
     ready = [
         unit
-        for unit in moment.fleet.units
-        if opens.get(unit.slot) == moment.now and moment.is_told and not is_kept
+        for unit in inputs.fleet.units
+        if windows.get(unit.slot) == inputs.now and inputs.is_told and not is_held
     ]
-    found = turns.forward(moment, ready)
-    phase = _phase(moment, halted, is_moving=bool(ready or found.changing), opens=opens)
-    reason = halted if phase == "paused" else _why(moment)
-    known = changed(moment.memory, reason=reason, new=_new(moment, found))
-    moment = replace(moment, memory=known)
-    versions = {u.slot: _onward(moment.fleet, u, found) for u in moment.fleet.units}
-    stage = _stage(moment, phase, versions, found)
-    return _timed(stage, moment, opens, ends_at)
+    budget = turns.forward(inputs, ready)
+    phase = _phase(
+        inputs, halted, is_moving=bool(ready or budget.changing), windows=windows
+    )
+    reason = halted if phase == "paused" else _wait_reason(inputs)
+    updated = changed(inputs.memory, reason=reason, new=_new_slots(inputs, budget))
+    inputs = replace(inputs, memory=updated)
+    versions = {
+        u.slot: _forward_revision(inputs.fleet, u, budget) for u in inputs.fleet.units
+    }
+    stage = _result(inputs, phase, versions, budget)
+    return _with_deadlines(stage, inputs, windows, deadline)
 
 
-def _halted(moment: Moment) -> str:
-    """Return why nothing new begins, "" if it may."""
-    control = moment.fleet.control
+def _pause_reason(inputs: Moment) -> str:
+    """Return why the rollout is paused, or "" if it is not."""
+    control = inputs.fleet.control
     if control is not None and control.action == "pause":
         return "the operator paused it"
-    return moment.memory.paused
+    return inputs.memory.paused
 
 
-def _opens(moment: Moment) -> Opens:
-    """Return the units that might change, and when their windows let them."""
-    fleet, wave = moment.fleet, moment.memory.wave
-    gate = turns.gate(moment.rollout, moment.now)
+def _window_times(inputs: Moment) -> Opens:
+    """Return the units that are ready to update, and when their windows open."""
+    fleet, wave = inputs.fleet, inputs.memory.wave
+    window = turns.gate(inputs.rollout, inputs.now)
     return {
-        unit.slot: gate.opens_for(unit)
+        unit.slot: window.opens_for(unit)
         for unit in fleet.units
         if unit.online and unit.wave <= wave
         if not (fleet.is_given(unit) or unit.bad)
     }
 
 
-def _phase(moment: Moment, halted: str, *, is_moving: bool, opens: Opens) -> Phase:
-    if moment.memory.verdict == "done":
+def _phase(inputs: Moment, halted: str, *, is_moving: bool, windows: Opens) -> Phase:
+    if inputs.memory.verdict == "done":
         return "done"
     if halted:
         return "paused"
-    if progress.is_promotable(moment):
+    if progress.is_promotable(inputs):
         return "promotable"
-    is_shut = any(at != moment.now for at in opens.values())
-    return "waiting" if is_shut and not is_moving else "rolling"
+    is_closed = any(at != inputs.now for at in windows.values())
+    return "waiting" if is_closed and not is_moving else "rolling"
 
 
-def _why(moment: Moment) -> str:
-    """Return what it waits for besides devices that are changing, "" for nothing."""
-    fleet, memory = moment.fleet, moment.memory
+def _wait_reason(inputs: Moment) -> str:
+    """Describe what the rollout waits for besides updating devices, or return ""."""
+    fleet, memory = inputs.fleet, inputs.memory
     if memory.verdict == "done":
         alone = [unit.node for unit in fleet.units if unit.bad]
-        bad = f"revision {fleet.version} is bad on {few(alone)}"
-        return f"{bad}, which went back alone" if alone else ""
+        bad = f"revision {fleet.version} failed on {few(alone)}"
+        return f"{bad}, which rolled back alone" if alone else ""
     if memory.doubted:
-        return f"waits to see how {few(memory.doubted)} does without it"
-    if not moment.is_told:
-        return "waits to hear who is online"
+        return f"checking whether {few(memory.doubted)} also fails on the old revision"
+    if not inputs.is_told:
+        return "waiting to learn which devices are online"
     if not fleet.units:
         return "no device runs it yet"
-    away = [] if progress.is_waiting(moment) else progress.away(moment)
-    who = few(unit.node for unit in away)
-    if progress.is_promotable(moment):
+    offline = [] if progress.is_waiting(inputs) else progress.away(inputs)
+    names = few(unit.node for unit in offline)
+    if progress.is_promotable(inputs):
         both = f"revision {fleet.version} runs beside revision {fleet.fallback}"
-        return f"{both}; offline: {who}" if away else both
-    return f"waits for {who}: offline" if away else ""
+        return f"{both}; offline: {names}" if offline else both
+    return f"waiting for {names}: offline" if offline else ""
 
 
-def _new(moment: Moment, found: Turns) -> tuple[str, ...]:
-    begins = (u.slot for u in moment.fleet.units if u.slot in found.begins and u.is_new)
-    return tuple(dict.fromkeys((*moment.memory.new, *begins)))
+def _new_slots(inputs: Moment, budget: Turns) -> tuple[str, ...]:
+    starting = (
+        u.slot for u in inputs.fleet.units if u.slot in budget.begins and u.is_new
+    )
+    return tuple(dict.fromkeys((*inputs.memory.new, *starting)))
 
 
-def _onward(fleet: Fleet, unit: Unit, found: Turns) -> int:
-    """Return the new version for who got it or gets it, else what it has."""
-    is_given = fleet.is_given(unit) and unit.slot not in found.withdrawn
-    if is_given or unit.slot in found.begins:
+def _forward_revision(fleet: Fleet, unit: Unit, budget: Turns) -> int:
+    """Return the new revision for a unit that has or gets it, else its current one."""
+    is_given = fleet.is_given(unit) and unit.slot not in budget.withdrawn
+    if is_given or unit.slot in budget.begins:
         return fleet.version
     if unit.has_way_back and fleet.fallback in {unit.assigned, unit.has}:
         return fleet.fallback
@@ -264,38 +271,45 @@ def _onward(fleet: Fleet, unit: Unit, found: Turns) -> int:
     return fleet.fallback if unit.has_way_back else 0
 
 
-def _stage(
-    moment: Moment, phase: Phase, versions: dict[str, int], found: Turns
+def _result(
+    inputs: Moment, phase: Phase, versions: dict[str, int], budget: Turns
 ) -> Stage:
-    memory = moment.memory
-    is_news = phase != memory.phase
-    known = changed(
+    memory = inputs.memory
+    is_new_phase = phase != memory.phase
+    updated = changed(
         memory,
         phase=phase,
-        since=moment.now if is_news else memory.since,
-        changing=found.changing,
+        since=inputs.now if is_new_phase else memory.since,
+        changing=budget.changing,
     )
     return Stage(
-        memory=known,
+        memory=updated,
         versions=versions,
-        unavailable=found.unavailable,
-        allowed=found.allowed,
-        wake_at=found.wake_at,
+        unavailable=budget.unavailable,
+        allowed=budget.allowed,
+        wake_at=budget.wake_at,
     )
 
 
-def _timed(stage: Stage, moment: Moment, opens: Opens, ends_at: float | None) -> Stage:
-    """Return the stage with the times at which it may be another one."""
-    ahead = min((at for at in opens.values() if at and at > moment.now), default=None)
-    shown = ahead if stage.memory.phase == "waiting" else ends_at
-    doubted = [at + FAILING_FOR for at in moment.memory.doubted.values()]
-    doubted += [moment.given_up_at(at) for at in moment.memory.doubted.values()]
-    return replace(_woken(stage, moment, ahead, ends_at, *doubted), deadline=shown)
+def _with_deadlines(
+    stage: Stage, inputs: Moment, windows: Opens, deadline: float | None
+) -> Stage:
+    """Return the result with its deadline and its next wake-up time."""
+    next_window = min(
+        (at for at in windows.values() if at and at > inputs.now), default=None
+    )
+    shown = next_window if stage.memory.phase == "waiting" else deadline
+    undecided = [at + FAILING_FOR for at in inputs.memory.doubted.values()]
+    undecided += [inputs.given_up_at(at) for at in inputs.memory.doubted.values()]
+    return replace(
+        _with_wake_time(stage, inputs, next_window, deadline, *undecided),
+        deadline=shown,
+    )
 
 
-def _woken(stage: Stage, moment: Moment, *times: float | None) -> Stage:
-    """Return the stage with the first of the times at which it may be another one."""
-    known_at = moment.fleet.known_at
-    found = (stage.wake_at, None if math.isinf(known_at) else known_at, *times)
-    ahead = (each for each in found if each is not None and each > moment.now)
-    return replace(stage, wake_at=min(ahead, default=None))
+def _with_wake_time(stage: Stage, inputs: Moment, *times: float | None) -> Stage:
+    """Return the result, set to wake at the earliest of these future times."""
+    known_at = inputs.fleet.known_at
+    candidates = (stage.wake_at, None if math.isinf(known_at) else known_at, *times)
+    future = (each for each in candidates if each is not None and each > inputs.now)
+    return replace(stage, wake_at=min(future, default=None))

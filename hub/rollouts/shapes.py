@@ -1,9 +1,9 @@
-"""The words of a rollout at the hub: what is looked at, what is kept, what comes of it.
+"""Immutable data types of the hub's rollouts: inputs, stored memory and results.
 
-Frozen values. `hub.rollouts.units` makes units of assignments and reports,
-`hub.rollouts.rollout` steps. A memory is written to the database with the decision it
-belongs to. Who lost it goes on from what assignments and reports say: later, and to the
-same verdict.
+`hub.rollouts.units` builds units from assignments and reports, and
+`hub.rollouts.state_machine` advances them. The memory is stored in the database with
+its decision. A hub that lost it continues from assignments and reports: more slowly,
+but to the same verdict.
 """
 
 from collections.abc import Mapping
@@ -26,131 +26,136 @@ Phase = Literal[
     "failed",
     "aborted",
 ]
-"""``waiting``: no window is open. ``paused``: by the operator, or because nobody knows.
-``promotable``: both sets of a blue-green rollout run, and the operator decides.
-``going-back`` ends as ``failed`` or ``aborted``."""
+"""``waiting``: no window is open.
+
+``paused``: by the operator, or for lack of progress. ``promotable``: both sets of a
+blue-green rollout run until the operator decides. ``going-back``: a rollback, which
+ends as ``failed`` or ``aborted``.
+"""
 Verdict = Literal["", "done", "failed", "aborted"]
 
 
 class Unit(Struct, frozen=True, kw_only=True):
-    """One slot of the deployment, on the device it is placed on."""
+    """The unit of a rollout: one replica slot, on the device where it is placed."""
 
     slot: str
     node: str
     site: str = ""
     wave: int = 0
     rank: int = 0
-    """How many others come first because it waits for them."""
+    """Its position in dependency order; lower ranks are updated first."""
     has: int = 0
-    """The version its device reports, 0 where it reports none."""
+    """The revision that its device reports, or 0 for none."""
     assigned: int = 0
-    """The version last assigned to it there, 0 for none."""
+    """The revision last assigned to it on that device, or 0 for none."""
     state: str = ""
     healthy: bool = False
     is_failing: bool = False
-    """Whether it was started, and does not stay healthy."""
+    """Whether it was started but does not stay healthy."""
     proved: bool = False
-    """Whether the new version proved itself here."""
+    """Whether the new revision passed its health checks here."""
     bad: bool = False
-    """Whether the new version failed here."""
+    """Whether the new revision failed here."""
     online: bool = True
     has_way_back: bool = True
-    """Whether the version before has this slot, and may run here."""
+    """Whether the previous revision has this slot and may run on this device."""
     reason: str = ""
     log: SealedText | None = None
 
     @property
     def is_new(self) -> bool:
-        """Return whether no version of it was here before."""
+        """Return whether no revision of it ran or was assigned here before."""
         return not (self.has or self.assigned)
 
 
 class Stray(Struct, frozen=True, kw_only=True):
-    """A device that runs the new version in a slot that is no unit there."""
+    """A device that runs the new revision in a slot that is not a unit there."""
 
     node: str
     online: bool
 
 
 class Fleet(Struct, frozen=True, kw_only=True):
-    """A deployment under a rollout, with the operator's words on it."""
+    """The units of one deployment's rollout, with the operator's controls."""
 
     deployment: str
     version: int
     fallback: int
     units: tuple[Unit, ...]
     together: bool = False
-    """Whether the units of a device change as one."""
+    """Whether all units on a device change together."""
     control: Control | None = None
-    """The newest one about this version."""
+    """The latest control document for this revision."""
     is_aborted: bool = False
-    """Whether any was an abort: nothing said later takes that back."""
+    """Whether any control was an abort, which cannot be undone."""
     strays: tuple[Stray, ...] = ()
     known_at: float = 0.0
-    """When it is known who is online: before that, nobody's turn begins."""
+    """When the hub knows which devices are online; no update starts before then."""
 
     def is_given(self, unit: Unit) -> bool:
-        """Return whether a unit is to run the new version, or does already."""
+        """Return whether a unit runs, or is assigned, the new revision."""
         return self.version in {unit.assigned, unit.has}
 
     @property
     def left(self) -> list[str]:
-        """Return the devices that run the new version, as far as is known."""
-        found = {unit.node for unit in self.units if unit.has == self.version}
-        return sorted(found.union(each.node for each in self.strays))
+        """Return the devices that are known to run the new revision."""
+        nodes = {unit.node for unit in self.units if unit.has == self.version}
+        return sorted(nodes.union(each.node for each in self.strays))
 
 
 class Memory(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """What a rollout has reached; times in seconds since the epoch."""
+    """A rollout's stored progress; times are in seconds since the epoch."""
 
     since: float
-    """When it came to this phase or wave."""
+    """When it entered this phase or wave."""
     progress_at: float
-    """When something proved itself last, or a wave was opened."""
+    """When a unit last passed its health checks, or a wave started."""
     phase: Phase = "rolling"
     reason: str = ""
     wave: int = 0
     verdict: Verdict = ""
-    """Stays once it is there; ``failed`` and ``aborted`` begin with going back."""
+    """Final once set; ``failed`` and ``aborted`` are set when the rollback begins."""
     proved: int = 0
-    """How many units had proved themselves at the last step."""
+    """How many units had passed their health checks at the last step."""
     is_timed: bool = False
-    """Whether something could prove itself at the last step."""
+    """Whether the progress deadline applied at the last step."""
     is_rested: bool = False
-    """Whether the hub was down and has not learnt yet who is online: all times that
-    run begin anew then."""
+    """Whether the hub was down and does not yet know which devices are online.
+
+    All timers restart while this is set.
+    """
     control: int = 0
-    """The newest of the operator's words that was heeded."""
+    """The version of the latest control document that was applied."""
     paused: str = ""
-    """Why the hub itself paused."""
+    """Why the hub paused the rollout by itself."""
     accused: tuple[str, ...] = ()
-    """Slots whose failure is why."""
+    """The slots whose failure caused that pause."""
     failing: tuple[str, ...] = ()
-    """Slots that failed the version before."""
+    """Slots that also failed on the previous revision."""
     unseen: tuple[str, ...] = ()
-    """Slots that nobody saw well in the version before."""
+    """Slots that were never seen healthy on the previous revision."""
     harmless: tuple[str, ...] = ()
-    """Slots where it is bad, and the rollout goes on all the same."""
+    """Slots where the revision failed without stopping the rollout."""
     new: tuple[str, ...] = ()
-    """Slots that had no version before and are not up yet: nobody misses them."""
+    """New slots that are not up yet; they do not count as unavailable."""
     changing: dict[str, float] = {}
-    """Slots on their way to another version, and when they were sent there."""
+    """Slots that are changing revision, and when they started."""
     doubted: dict[str, float] = {}
-    """Slots where it is bad, since when; they may have failed before."""
+    """Failed slots that may have been failing before, and since when."""
 
     @property
     def excused(self) -> frozenset[str]:
-        """Return the slots that are not waited for, and prove nothing bad."""
+        """Return the slots that are neither waited for nor counted as failures."""
         return frozenset((*self.failing, *self.harmless))
 
     @property
     def is_back(self) -> bool:
-        """Return whether everything goes back to the version before, or went."""
+        """Return whether the rollout is rolling back or has rolled back."""
         return self.verdict in {"failed", "aborted"}
 
 
 class Moment(Struct, frozen=True, kw_only=True):
-    """All that a step is made from; ``now`` in seconds since the epoch."""
+    """The input to one rollout step; ``now`` is in seconds since the epoch."""
 
     rollout: Rollout
     fleet: Fleet
@@ -159,24 +164,24 @@ class Moment(Struct, frozen=True, kw_only=True):
 
     @property
     def is_told(self) -> bool:
-        """Return whether it is known who is online."""
+        """Return whether the hub knows which devices are online."""
         return self.now >= self.fleet.known_at
 
     def given_up_at(self, since: float) -> float:
-        """Return when patience ends with what began at ``since``."""
+        """Return the progress deadline of a change that started at ``since``."""
         return since + self.rollout.progress_deadline
 
 
 class Stage(Struct, frozen=True, kw_only=True):
-    """Where a rollout stands, and which version each slot runs because of it."""
+    """The result of a rollout step: the new memory and each slot's revision."""
 
     memory: Memory
     versions: Mapping[str, int]
-    """0: it has to wait, no version may run there yet."""
+    """Slot → its revision; 0 means that nothing may run there yet."""
     unavailable: int = 0
-    """Units that do not serve, and would for all the hub knows without the rollout."""
+    """Units that are unavailable because of the rollout, as far as the hub knows."""
     allowed: int = 0
     deadline: float | None = None
-    """When it pauses unless something proves itself, or when its window opens."""
+    """When it pauses for lack of progress, or when its window opens."""
     wake_at: float | None = None
-    """When to step again though nothing is reported."""
+    """When to step again even if nothing is reported."""

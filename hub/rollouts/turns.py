@@ -1,13 +1,13 @@
-"""Whose turn it is: which units may change now, within what the operator signed.
+"""The disruption budget: which units of a rollout may change now.
 
-- A unit that changes counts as unavailable until it has proved itself; one that goes
-  back, until it is healthy. So does every other one that is online and not healthy.
-- Not counted: what failed before, and what nobody had before. These change at once.
-- A unit that is offline is sent nowhere. One that went offline on its way counts until
-  the deadline; if it never took up the new version, that is withdrawn then.
-- Once the rollout is over, or goes back, nothing counts for longer than the deadline:
-  it must not hold up the others for ever.
-- ``group_by = "site"``: never a second device of a site that has one changing.
+- An updating unit counts as unavailable until it passes its health checks, and one that
+  is rolling back until it is healthy. Any other online, unhealthy unit counts too.
+- Units that were failing before, and new units, do not count and change at once.
+- An offline unit is not updated. One that goes offline while updating counts until the
+  deadline; if it never started the new revision, that is then withdrawn.
+- Once the rollout is done or rolling back, no unit counts beyond the deadline, so it
+  cannot block the others for ever.
+- With ``group_by = "site"``, only one device per site changes at a time.
 """
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -23,21 +23,21 @@ from hub.rollouts.shapes import Fleet, Memory, Moment, Unit
 
 
 class Turns(Struct, frozen=True, kw_only=True):
-    """Who begins to change now, and who is on the way."""
+    """The units that start changing now, and those already in progress."""
 
     begins: frozenset[str] = frozenset()
     changing: dict[str, float] = field(default_factory=dict)
-    """Slot → when it was sent to the version it has not reached yet."""
+    """Slot → when it was assigned the revision that it has not reached yet."""
     withdrawn: frozenset[str] = frozenset()
-    """They were sent to the new version and never took it up."""
+    """Slots that were assigned the new revision but never started it."""
     unavailable: int = 0
     allowed: int = 0
     wake_at: float | None = None
-    """When one that is on the way counts no longer."""
+    """When the next unit in progress times out."""
 
 
 class Gate(Struct, frozen=True, kw_only=True):
-    """The window of a rollout, if there is one: when it began, when it opens next."""
+    """A rollout's time window, if any: when it opened, or when it opens next."""
 
     window: Window | None
     now: float
@@ -45,7 +45,7 @@ class Gate(Struct, frozen=True, kw_only=True):
     opens_at: float | None = None
 
     def opens_for(self, unit: Unit) -> float | None:
-        """Return when a unit may change: now at the earliest, None for never."""
+        """Return when a unit may change: now at the earliest, or None for never."""
         if self.window is None or unit.is_new:
             return self.now
         delay = windows.own_delay(self.window, unit.node)
@@ -54,12 +54,12 @@ class Gate(Struct, frozen=True, kw_only=True):
         return None if self.opens_at is None else self.opens_at + delay
 
 
-class _Room(Struct, frozen=True, kw_only=True):
-    """What is missing already, or might be."""
+class _BudgetUsage(Struct, frozen=True, kw_only=True):
+    """The units that currently count against the budget."""
 
     counted: Sequence[Unit]
     changing: Mapping[str, float]
-    """Of all that is on the way, counted or not."""
+    """All units in progress, whether they count or not."""
 
 
 def limit(rollout: Rollout, fleet: Fleet) -> int:
@@ -70,12 +70,12 @@ def limit(rollout: Rollout, fleet: Fleet) -> int:
     return waves.allowed(rollout.max_unavailable, count)
 
 
-def forward(moment: Moment, candidates: Iterable[Unit]) -> Turns:
-    """Return who changes to the new version; ``candidates`` may, if there is room."""
-    fleet, memory = moment.fleet, moment.memory
+def forward(inputs: Moment, candidates: Iterable[Unit]) -> Turns:
+    """Select the ``candidates`` that the budget allows to update now."""
+    fleet, memory = inputs.fleet, inputs.memory
     is_over = memory.verdict == "done"
     changing = {
-        unit.slot: memory.changing.get(unit.slot, moment.now)
+        unit.slot: memory.changing.get(unit.slot, inputs.now)
         for unit in fleet.units
         if fleet.is_given(unit)
         and not (unit.proved or unit.bad)
@@ -85,56 +85,62 @@ def forward(moment: Moment, candidates: Iterable[Unit]) -> Turns:
         unit.slot
         for unit in fleet.units
         if unit.slot in changing
-        and moment.now >= moment.given_up_at(changing[unit.slot])
+        and inputs.now >= inputs.given_up_at(changing[unit.slot])
         and not unit.online
         and unit.has != fleet.version
     )
-    unmissed = memory.excused.union(memory.new)
+    exempt = memory.excused.union(memory.new)
     counted = [
         unit
         for unit in fleet.units
-        if unit.slot not in unmissed
-        and _is_missed(moment, unit, changing.get(unit.slot), is_over=is_over)
+        if unit.slot not in exempt
+        and _counts_as_unavailable(
+            inputs, unit, changing.get(unit.slot), is_over=is_over
+        )
     ]
-    room = _Room(counted=counted, changing=changing)
-    return _turns(moment, room, _begin(moment, room, candidates), withdrawn)
+    usage = _BudgetUsage(counted=counted, changing=changing)
+    return _decision(inputs, usage, _select(inputs, usage, candidates), withdrawn)
 
 
-def back(moment: Moment, candidates: Sequence[Unit]) -> Turns:
-    """Return who goes back to the version before: what does not serve, at once."""
-    fleet, memory = moment.fleet, moment.memory
+def back(inputs: Moment, candidates: Sequence[Unit]) -> Turns:
+    """Select the units to roll back now; unhealthy ones roll back at once."""
+    fleet, memory = inputs.fleet, inputs.memory
     changing = {
-        unit.slot: memory.changing.get(unit.slot, moment.now)
+        unit.slot: memory.changing.get(unit.slot, inputs.now)
         for unit in fleet.units
         if unit.assigned == fleet.fallback
-        and not _is_well_at(unit, fleet.fallback)
+        and not _is_healthy_at(unit, fleet.fallback)
         and (unit.slot in memory.changing or unit.online)
     }
-    ill = {unit.slot: moment.now for unit in candidates if not unit.healthy}
-    there = {each.slot for each in candidates if _is_well_at(each, fleet.fallback)}
+    unhealthy = {unit.slot: inputs.now for unit in candidates if not unit.healthy}
+    rolled_back = {
+        each.slot for each in candidates if _is_healthy_at(each, fleet.fallback)
+    }
     counted = [
         unit
         for unit in fleet.units
         if unit.slot not in memory.failing
         and (
-            unit.slot in ill
-            or _is_missed(moment, unit, changing.get(unit.slot), is_over=True)
+            unit.slot in unhealthy
+            or _counts_as_unavailable(
+                inputs, unit, changing.get(unit.slot), is_over=True
+            )
         )
     ]
-    room = _Room(counted=counted, changing=changing | ill)
-    leaving = (e for e in candidates if e.healthy and e.slot not in there)
-    begins = _begin(moment, room, leaving)
-    found = _turns(moment, room, begins.union(ill), frozenset())
-    # Whoever went back alone only needs the word: no report would end a turn of its.
-    return replace(found, begins=found.begins | there)
+    usage = _BudgetUsage(counted=counted, changing=changing | unhealthy)
+    leaving = (e for e in candidates if e.healthy and e.slot not in rolled_back)
+    starting = _select(inputs, usage, leaving)
+    decision = _decision(inputs, usage, starting.union(unhealthy), frozenset())
+    # Units that rolled back alone only need the assignment, and use no budget.
+    return replace(decision, begins=decision.begins | rolled_back)
 
 
-def _is_well_at(unit: Unit, version: int) -> bool:
+def _is_healthy_at(unit: Unit, version: int) -> bool:
     return unit.has == version and unit.healthy
 
 
 def gate(rollout: Rollout, now: float) -> Gate:
-    """Return the window of a rollout as it stands."""
+    """Return the current state of a rollout's time window."""
     window = rollout.window
     if window is None or windows.malformed(window):
         return Gate(window=window, now=now)
@@ -146,96 +152,99 @@ def gate(rollout: Rollout, now: float) -> Gate:
     )
 
 
-def _is_missed(
-    moment: Moment, unit: Unit, since: float | None, *, is_over: bool
+def _counts_as_unavailable(
+    inputs: Moment, unit: Unit, since: float | None, *, is_over: bool
 ) -> bool:
-    """Return whether a unit counts; ``since`` when it is on its way, if it is."""
+    """Return whether a unit uses budget; ``since`` is when it started changing."""
     if since is None:
         return not is_over and unit.online and bool(unit.has) and not unit.healthy
     is_capped = is_over or not unit.online
-    return not is_capped or moment.now < moment.given_up_at(since)
+    return not is_capped or inputs.now < inputs.given_up_at(since)
 
 
-def _begin(moment: Moment, room: _Room, candidates: Iterable[Unit]) -> frozenset[str]:
-    """Return which candidates there is room for, in the order of waves and lots."""
-    rollout, fleet = moment.rollout, moment.fleet
-    # With nobody allowed to be missing, the new one starts beside the old one.
-    free = max(1, limit(rollout, fleet)) - len(room.counted)
-    missing = {unit.slot for unit in room.counted}
-    crowd = _Crowd(rollout, room)
-    begins: set[str] = set()
-    for units in _as_one(fleet, candidates):
-        missed = [each for each in units if not _is_unmissed(moment.memory, each)]
-        # What is missing already takes no room, or many that are ill wait for ever.
-        costs = sum(each.slot not in missing for each in missed)
-        is_alone = len(units) > 1 and not (room.counted or begins)
-        if not missed:
-            begins.update(each.slot for each in units)
-        elif (is_alone or costs <= max(0, free)) and crowd.has_room_for(missed[0]):
-            begins.update(each.slot for each in units)
-            crowd.add(missed[0])
+def _select(
+    inputs: Moment, usage: _BudgetUsage, candidates: Iterable[Unit]
+) -> frozenset[str]:
+    """Return the candidates that fit in the budget, in wave and hash order."""
+    rollout, fleet = inputs.rollout, inputs.fleet
+    # With a budget of zero, the new replica starts beside the old one.
+    free = max(1, limit(rollout, fleet)) - len(usage.counted)
+    unavailable = {unit.slot for unit in usage.counted}
+    sites = _SiteLimiter(rollout, usage)
+    starting: set[str] = set()
+    for units in _update_groups(fleet, candidates):
+        counted = [each for each in units if not _is_exempt(inputs.memory, each)]
+        # Units that are already down cost nothing, or unhealthy ones would wait for
+        # ever.
+        costs = sum(each.slot not in unavailable for each in counted)
+        is_alone = len(units) > 1 and not (usage.counted or starting)
+        if not counted:
+            starting.update(each.slot for each in units)
+        elif (is_alone or costs <= max(0, free)) and sites.has_room_for(counted[0]):
+            starting.update(each.slot for each in units)
+            sites.add(counted[0])
             free -= costs
-    return frozenset(begins)
+    return frozenset(starting)
 
 
-def _as_one(fleet: Fleet, candidates: Iterable[Unit]) -> Iterator[list[Unit]]:
-    """Yield units in the order of their turns, with those that have one together.
+def _update_groups(fleet: Fleet, candidates: Iterable[Unit]) -> Iterator[list[Unit]]:
+    """Yield the units in update order, grouping those that change together.
 
-    These may be more than can be missing at once: then they change when nobody else is.
+    A group may exceed the budget; it then changes when no other unit does.
     """
-    found: dict[str, list[Unit]] = {}
+    groups: dict[str, list[Unit]] = {}
     for unit in sorted(candidates, key=lambda each: _order(fleet, each)):
         place = together.place(unit.slot) if fleet.together else unit.slot
-        found.setdefault(place, []).append(unit)
-    yield from found.values()
+        groups.setdefault(place, []).append(unit)
+    yield from groups.values()
 
 
-class _Crowd:
-    """Which devices of each site are changing, or missing for other reasons."""
+class _SiteLimiter:
+    """Tracks the devices of each site that are changing or otherwise unavailable."""
 
-    def __init__(self, rollout: Rollout, room: _Room) -> None:
-        self._is_asked = rollout.group_by == "site"
+    def __init__(self, rollout: Rollout, usage: _BudgetUsage) -> None:
+        self._is_enabled = rollout.group_by == "site"
         self._changing: dict[str, set[str]] = {}
-        self._missing: dict[str, set[str]] = {}
-        for unit in room.counted if self._is_asked else ():
-            self._missing.setdefault(unit.site, set()).add(unit.node)
-            if unit.slot in room.changing:
+        self._unavailable: dict[str, set[str]] = {}
+        for unit in usage.counted if self._is_enabled else ():
+            self._unavailable.setdefault(unit.site, set()).add(unit.node)
+            if unit.slot in usage.changing:
                 self._changing.setdefault(unit.site, set()).add(unit.node)
 
     def has_room_for(self, unit: Unit) -> bool:
-        # Two that are ill must not wait for each other.
-        asked = self._missing if unit.healthy else self._changing
-        return not asked.get(unit.site, set()) - {unit.node}
+        # Two unhealthy units must not wait for each other.
+        blockers = self._unavailable if unit.healthy else self._changing
+        return not blockers.get(unit.site, set()) - {unit.node}
 
     def add(self, unit: Unit) -> None:
-        if self._is_asked:
+        if self._is_enabled:
             self._changing.setdefault(unit.site, set()).add(unit.node)
-            self._missing.setdefault(unit.site, set()).add(unit.node)
+            self._unavailable.setdefault(unit.site, set()).add(unit.node)
 
 
-def _is_unmissed(memory: Memory, unit: Unit) -> bool:
+def _is_exempt(memory: Memory, unit: Unit) -> bool:
     return unit.is_new or unit.slot in memory.excused
 
 
 def _order(fleet: Fleet, unit: Unit) -> tuple[int, bool, int, str, int, str]:
-    drawn = lot(fleet.deployment, unit.node)
-    return (unit.wave, unit.healthy, drawn, unit.node, unit.rank, unit.slot)
+    position = lot(fleet.deployment, unit.node)
+    return (unit.wave, unit.healthy, position, unit.node, unit.rank, unit.slot)
 
 
-def _turns(
-    moment: Moment,
-    room: _Room,
-    begins: frozenset[str],
+def _decision(
+    inputs: Moment,
+    usage: _BudgetUsage,
+    starting: frozenset[str],
     withdrawn: frozenset[str],
 ) -> Turns:
-    kept = {slot: at for slot, at in room.changing.items() if slot not in withdrawn}
-    changing = {**dict.fromkeys(sorted(begins), moment.now), **kept}
-    ends = [moment.given_up_at(at) for at in changing.values()]
+    ongoing = {slot: at for slot, at in usage.changing.items() if slot not in withdrawn}
+    changing = {**dict.fromkeys(sorted(starting), inputs.now), **ongoing}
+    deadlines = [inputs.given_up_at(at) for at in changing.values()]
     return Turns(
-        begins=begins,
+        begins=starting,
         changing=changing,
         withdrawn=withdrawn,
-        unavailable=sum(not (each.healthy and each.online) for each in room.counted),
-        allowed=limit(moment.rollout, moment.fleet),
-        wake_at=min((end for end in ends if end > moment.now), default=None),
+        unavailable=sum(not (each.healthy and each.online) for each in usage.counted),
+        allowed=limit(inputs.rollout, inputs.fleet),
+        wake_at=min((end for end in deadlines if end > inputs.now), default=None),
     )

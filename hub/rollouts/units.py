@@ -1,8 +1,8 @@
-"""Units of a rollout, from what is placed, assigned and reported.
+"""Builds a rollout's units from the placement, the assignments and the reports.
 
-A unit is a slot on the device it is placed on. While it still runs elsewhere, what is
-known of it is known from there. What the newest version has no place for is no unit: it
-keeps the version it has until the rollout is over.
+A unit is a slot on the device where it is placed. While the slot still runs on another
+device, its state is taken from there. A slot that the newest revision cannot place is
+not a unit, and keeps its revision until the rollout is over.
 """
 
 from collections.abc import Iterable, Mapping
@@ -22,7 +22,7 @@ from hub.placement.assignments import SoFar
 from hub.rollouts.shapes import Fleet, Stray, Unit
 
 FAILING = frozenset({"failed", "backing-off"})
-"""States of what was started and does not run."""
+"""States of a replica that was started but is not running."""
 
 
 Runs = tuple[str, str]
@@ -30,43 +30,43 @@ Runs = tuple[str, str]
 
 
 class Terms(Struct, frozen=True, kw_only=True):
-    """A deployment under a rollout, with what was signed around it."""
+    """A deployment with a rollout, its previous revision and its controls."""
 
     newest: Deployment
     rollout: Rollout
     before: Deployment | None = None
-    """The version to go back to, None where the hub does not have it."""
+    """The revision to roll back to; None if the hub does not have it."""
     control: Control | None = None
-    """The operator's newest word, on whichever version."""
+    """The operator's latest control document, for any revision."""
     aborted: int = 0
-    """The newest version that was aborted."""
+    """The newest revision that was aborted."""
 
 
 class Scene(Struct, frozen=True, kw_only=True):
-    """The fleet as a rollout sees it: `reports` are looked up again and again."""
+    """The fleet as rollouts see it, with cached lookups of the reports."""
 
     standings: Mapping[NodeName, Standing]
     had: Mapping[Slot, Mapping[NodeName, ReplicaPlace]]
-    """Which nodes were assigned each slot."""
+    """The devices that were assigned each slot."""
     known: SoFar
     known_at: float = 0.0
-    """When it is known who is online."""
+    """When the hub knows which devices are online."""
     _reports: dict[str, "_Reported"] = field(default_factory=dict)
     _runs: dict[tuple[str, int], list[Runs]] = field(default_factory=dict)
 
     def reported(self, node: str) -> "_Reported":
-        """Return what a device said of its slots."""
+        """Return the replica statuses and failures that a device reported."""
         if node not in self._reports:
             self._reports[node] = _reported(self.standings.get(NodeName(node)))
         return self._reports[node]
 
     def runs(self, deployment: str, version: int) -> Iterable[Runs]:
-        """Return the slots that are reported in a version."""
+        """Return the slots that are reported at a revision, with their devices."""
         if not self._runs:
-            for standing in self.standings.values():
-                for each in self.reported(standing.name).statuses.values():
-                    key = (each.deployment, each.version)
-                    self._runs.setdefault(key, []).append((each.slot, standing.name))
+            for status in self.standings.values():
+                for replica in self.reported(status.name).statuses.values():
+                    key = (replica.deployment, replica.version)
+                    self._runs.setdefault(key, []).append((replica.slot, status.name))
         return self._runs.get((deployment, version), ())
 
 
@@ -76,64 +76,68 @@ class _Reported(Struct, frozen=True):
 
 
 class Folded(Struct, frozen=True, kw_only=True):
-    """A deployment's units, and what is none and keeps its version."""
+    """A deployment's rollout units, and the other slots, which keep their revision."""
 
     fleet: Fleet
     kept: Mapping[Slot, int] = field(default_factory=dict)
 
 
-def scene(known: SoFar, known_at: float = 0.0) -> Scene:
-    """Return the fleet at one moment, for any number of rollouts."""
-    had = assignments.had(known)
-    return Scene(standings=known.standings, had=had, known=known, known_at=known_at)
+def scene(current: SoFar, known_at: float = 0.0) -> Scene:
+    """Return a snapshot of the fleet that all rollouts can share."""
+    previous = assignments.had(current)
+    return Scene(
+        standings=current.standings, had=previous, known=current, known_at=known_at
+    )
 
 
-def fold(terms: Terms, scene: Scene, places: Mapping[Slot, NodeName]) -> Folded:
+def fold(spec: Terms, snapshot: Scene, places: Mapping[Slot, NodeName]) -> Folded:
     """Return the units of a deployment; ``places`` are those of its slots."""
-    newest, control = terms.newest, terms.control
+    newest, control = spec.newest, spec.control
     deployments = {newest.name: newest}
     units: list[Unit] = []
-    kept: dict[Slot, int] = {}
-    known = {each.name: each for each in newest.workloads}
+    pinned: dict[Slot, int] = {}
+    workloads = {each.name: each for each in newest.workloads}
     ranks = {
-        name: needs.rank(known, name) for name, each in known.items() if each.needs
+        name: needs.rank(workloads, name)
+        for name, each in workloads.items()
+        if each.needs
     }
-    find = finder(newest.name, terms.rollout)
+    wave_of = finder(newest.name, spec.rollout)
     for slot, node in sorted(places.items()):
-        standing = scene.standings.get(node)
-        asked = moves.workload_of(deployments, slot)
-        if standing is None:
+        status = snapshot.standings.get(node)
+        workload = moves.workload_of(deployments, slot)
+        if status is None:
             continue
-        if asked is not None and moves.fits(asked, standing):
-            unit = _unit(terms, scene, slot, standing, find(node))
+        if workload is not None and moves.fits(workload, status):
+            unit = _unit(spec, snapshot, slot, status, wave_of(node))
             units.append(replace(unit, rank=ranks.get(workload_of(slot), 0)))
         else:
-            place = _source(scene, slot, node)[1]
-            # The newest has no place here: one that went back moves to another.
-            is_kept = place is not None and place.version != newest.version
-            kept |= {slot: place.version} if place and is_kept else {}
-    is_about = control is not None and control.target == newest.version
+            place = _source(snapshot, slot, node)[1]
+            # The newest revision cannot run here; a rolled-back slot moves elsewhere.
+            is_pinned = place is not None and place.version != newest.version
+            pinned |= {slot: place.version} if place and is_pinned else {}
+    is_current = control is not None and control.target == newest.version
     fleet = Fleet(
         deployment=newest.name,
         version=newest.version,
         fallback=newest.fallback,
         together=newest.together,
         units=tuple(units),
-        strays=_strays(terms, scene, units),
-        known_at=scene.known_at,
-        control=control if is_about else None,
-        is_aborted=terms.aborted == newest.version,
+        strays=_strays(spec, snapshot, units),
+        known_at=snapshot.known_at,
+        control=control if is_current else None,
+        is_aborted=spec.aborted == newest.version,
     )
-    return Folded(fleet=fleet, kept=kept)
+    return Folded(fleet=fleet, kept=pinned)
 
 
 def is_failing(status: ReplicaStatus) -> bool:
-    """Return whether a replica was started and does not stay healthy."""
+    """Return whether a replica was started but does not stay healthy."""
     return not status.healthy and (status.state in FAILING or status.restarts > 0)
 
 
 def told(statuses: Iterable[ReplicaStatus]) -> set[tuple[object, ...]]:
-    """Return what bears on a rollout in what a device says of its replicas."""
+    """Return the parts of these replica statuses that can affect a rollout."""
     return {
         (each.slot, each.version, each.healthy, each.proved, is_failing(each))
         for each in statuses
@@ -141,17 +145,17 @@ def told(statuses: Iterable[ReplicaStatus]) -> set[tuple[object, ...]]:
 
 
 def _unit(
-    terms: Terms, scene: Scene, slot: Slot, standing: Standing, wave: int
+    spec: Terms, snapshot: Scene, slot: Slot, device: Standing, wave: int
 ) -> Unit:
-    newest, name = terms.newest, standing.name
-    source, place = _source(scene, slot, name)
-    reported = scene.reported(source)
+    newest, name = spec.newest, device.name
+    source, place = _source(snapshot, slot, name)
+    reported = snapshot.reported(source)
     status = reported.statuses.get(slot)
     failure = reported.failures.get((slot, newest.version))
     return Unit(
         slot=slot,
         node=name,
-        site=standing.site,
+        site=device.site,
         wave=wave,
         has=status.version if status else 0,
         assigned=place.version if place else 0,
@@ -160,37 +164,38 @@ def _unit(
         is_failing=status is not None and is_failing(status),
         proved=_is_proved(status, newest.version) and failure is None,
         bad=failure is not None,
-        online=standing.is_reporting,
-        has_way_back=_has_way_back(terms, slot, standing),
+        online=device.is_reporting,
+        has_way_back=_can_roll_back(spec, slot, device),
         reason=failure.reason if failure else status.reason if status else "",
         log=failure.sealed_log if failure else None,
     )
 
 
-def _strays(terms: Terms, scene: Scene, units: Iterable[Unit]) -> tuple[Stray, ...]:
-    """Return where the newest version is reported and no unit is."""
-    newest, here = terms.newest, {(unit.slot, unit.node) for unit in units}
-    found = {
-        node: scene.standings[NodeName(node)].is_reporting
-        for slot, node in scene.runs(newest.name, newest.version)
-        if (slot, node) not in here
+def _strays(spec: Terms, snapshot: Scene, units: Iterable[Unit]) -> tuple[Stray, ...]:
+    """Return the devices that report the newest revision outside any unit."""
+    newest, unit_keys = spec.newest, {(unit.slot, unit.node) for unit in units}
+    online = {
+        node: snapshot.standings[NodeName(node)].is_reporting
+        for slot, node in snapshot.runs(newest.name, newest.version)
+        if (slot, node) not in unit_keys
     }
-    return tuple(Stray(node=n, online=is_up) for n, is_up in sorted(found.items()))
+    return tuple(Stray(node=n, online=is_up) for n, is_up in sorted(online.items()))
 
 
 def _source(
-    scene: Scene, slot: Slot, node: NodeName
+    snapshot: Scene, slot: Slot, node: NodeName
 ) -> tuple[NodeName, ReplicaPlace | None]:
-    """Return where a slot is known from, and what was assigned there.
+    """Return the device whose report describes a slot, and its assignment there.
 
-    That is its holder while it is on its way, unless nothing may stay there.
+    While a slot is moving, that is its current owner, unless that is drained or
+    revoked.
     """
-    nodes = scene.had.get(slot, {})
+    nodes = snapshot.had.get(slot, {})
     if node in nodes or not nodes:
         return node, nodes.get(node)
-    holder = assignments.had_last(scene.known, slot, nodes)
-    standing = scene.standings.get(holder)
-    if standing is None or moves.must_leave(standing):
+    holder = assignments.had_last(snapshot.known, slot, nodes)
+    status = snapshot.standings.get(holder)
+    if status is None or moves.must_leave(status):
         return node, None
     return holder, nodes[holder]
 
@@ -199,21 +204,21 @@ def _is_proved(status: ReplicaStatus | None, version: int) -> bool:
     return status is not None and status.proved and status.version == version
 
 
-def _has_way_back(terms: Terms, slot: Slot, standing: Standing) -> bool:
-    """Return whether the version before has a slot and may run there, as far as known.
+def _can_roll_back(spec: Terms, slot: Slot, status: Standing) -> bool:
+    """Return whether the previous revision has this slot and may run on the device.
 
-    One that the hub lost is still on the devices' disks.
+    If the hub lost that revision, the devices still have it on disk.
     """
-    before = terms.before
+    before = spec.before
     if before is None:
         return True
-    asked = moves.workload_of({before.name: before}, slot)
-    return asked is not None and moves.fits(asked, standing)
+    workload = moves.workload_of({before.name: before}, slot)
+    return workload is not None and moves.fits(workload, status)
 
 
-def _reported(standing: Standing | None) -> _Reported:
-    report = standing.heard.report if standing and standing.heard else None
-    if report is None or standing is None or standing.is_revoked:
+def _reported(status: Standing | None) -> _Reported:
+    report = status.heard.report if status and status.heard else None
+    if report is None or status is None or status.is_revoked:
         return _Reported({}, {})
     return _Reported(
         {each.slot: each for each in report.replicas},

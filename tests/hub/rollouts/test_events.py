@@ -20,10 +20,10 @@ def test_a_rollout_is_told_from_wave_to_wave() -> None:
     """And how it ended."""
     hub = Hub()
     news = version(2, fallback=1)
-    assert told(hub, lambda: hub.take(news)) == ["revision 2: wave 1 of 2 is open"]
+    assert told(hub, lambda: hub.take(news)) == ["revision 2: wave 1 of 2 started"]
     assert told(hub, lambda: None) == []
     opened = told(hub, lambda: hub.prove(2, N1))
-    assert opened == ["revision 2: wave 2 of 2 is open"]
+    assert opened == ["revision 2: wave 2 of 2 started"]
     assert told(hub, lambda: hub.prove(2, N2, N3)) == ["revision 2 is done"]
 
 
@@ -33,10 +33,10 @@ def test_a_failure_is_told_with_its_device_and_reason() -> None:
     hub.run(2, N2)
     why = "web/web@n3 failed at revision 2 on n3: it exits"
     assert told(hub, lambda: hub.fail(2, N3)) == [
-        f"revision 2 goes back to revision 1: {why}"
+        f"revision 2 is rolling back to revision 1: {why}"
     ]
     assert told(hub, lambda: hub.run(1, N1, N2)) == [
-        f"revision 2 failed, all are back at revision 1: {why}"
+        f"revision 2 failed, all devices rolled back to revision 1: {why}"
     ]
 
 
@@ -49,7 +49,7 @@ def test_who_is_not_back_is_named() -> None:
     hub.fail(2, N3)
     hub.decide()
     assert told(hub, lambda: hub.run(1, N1)) == [
-        f"revision 2 failed, all but n2 are back at revision 1: {why}"
+        f"revision 2 failed, all devices but n2 rolled back to revision 1: {why}"
     ]
 
 
@@ -59,14 +59,14 @@ def test_who_needs_the_operators_word_is_named_once() -> None:
     hub.prove(2, N2)
     hub.decide()
     (said,) = stranded(hub, builders.revocation(devices=(N1.id,)))
-    why = "no proof of it is left that counts"
-    what = "`edgectl rollout promote web` does without"
+    why = "no valid health proof is left"
+    what = "`edgectl rollout promote web` overrides this"
     assert said == f"revision 2 cannot reach n3: {why}; {what}"
     assert stranded(hub) == []
     hub = staged.failed()
     (said,) = stranded(hub, builders.revocation(devices=(N3.id,)))
-    why = "no report of its failure is left that counts"
-    what = "`edgectl rollout abort web` ends it there"
+    why = "no valid report of its failure is left"
+    what = "`edgectl rollout abort web` rolls it back"
     assert said == f"revision 2 stays on n1, n2: {why}; {what}"
 
 
@@ -84,7 +84,7 @@ def stranded(hub: Hub, *documents: Document) -> list[str]:
     ("action", "said"),
     [
         ("pause", "revision 2 is paused: the operator paused it"),
-        ("abort", "revision 2 goes back to revision 1: the operator aborted it"),
+        ("abort", "revision 2 is rolling back to revision 1: the operator aborted it"),
     ],
 )
 def test_what_the_operator_said_is_told(action: str, said: str) -> None:
@@ -101,7 +101,7 @@ def test_going_on_after_a_pause_is_told() -> None:
     hub.take(builders.control(target=2))
     hub.decide()
     word = builders.control(version=2, target=2, action="resume")
-    assert told(hub, lambda: hub.take(word)) == ["revision 2 goes on"]
+    assert told(hub, lambda: hub.take(word)) == ["revision 2 resumed"]
 
 
 def test_a_restart_is_no_news() -> None:

@@ -130,7 +130,7 @@ def test_nobody_waits_for_who_is_away_or_whose_window_is_shut() -> None:
     ("changes", "said"),
     [
         ({}, "n1 on n1: waits for its turn"),
-        ({"assigned": NEW}, "n1 on n1: healthy, not for long enough"),
+        ({"assigned": NEW}, "n1 on n1: healthy, but not for long enough"),
         ({"assigned": NEW, "healthy": False}, "n1 on n1: silent"),
         (
             {"has": NEW, "healthy": False, "state": "pulling", "reason": "no route"},
@@ -141,13 +141,13 @@ def test_nobody_waits_for_who_is_away_or_whose_window_is_shut() -> None:
 def test_it_is_said_what_did_not_get_there(changes: dict[str, Any], said: str) -> None:
     """In words that tell where to look."""
     text = progress.stalled(moment(unit(1, **changes)), {"n1": 100.0})
-    assert text == f"nothing proved itself within 600 s: {said}"
+    assert text == f"no replica passed its health checks within 600 s: {said}"
 
 
 def test_a_wave_that_holds_nobody_is_said_to() -> None:
     """Nothing in it will ever prove anything."""
     assert progress.stalled(moment(unit(4)), {}) == (
-        "no device of wave 1 can prove revision 2"
+        "no device in wave 1 can verify revision 2"
     )
 
 

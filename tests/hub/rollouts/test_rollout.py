@@ -110,7 +110,7 @@ def test_one_that_returns_long_after_and_fails_goes_back_alone() -> None:
     units = (proved("n1"), proved("n2"), failed("n3"))
     stage = rollout.step(CANARY, done.memory, fleet(*units), 9_999.0)
     assert stage.memory.phase == "done"
-    assert stage.memory.reason == "revision 2 is bad on n3, which went back alone"
+    assert stage.memory.reason == "revision 2 failed on n3, which rolled back alone"
     lost = rollout.step(CANARY, None, fleet(*units), 9_999.0)
     assert lost.memory.phase == "done"
 
@@ -177,7 +177,8 @@ def test_nobody_proving_anything_pauses() -> None:
     stage = rollout.step(CANARY, stage.memory, fleet(*units), LATER)
     assert (stage.memory.phase, newest(stage)) == ("paused", {"n1"})
     assert stage.memory.reason == (
-        "nothing proved itself within 600 s: web/web@n1 on n1: pulling (no route)"
+        "no replica passed its health checks within 600 s: "
+        "web/web@n1 on n1: pulling (no route)"
     )
 
 
@@ -255,14 +256,14 @@ def test_a_canary_that_is_away_is_waited_for() -> None:
     units = (unit("n1", online=False), *ALL[1:])
     stage = rollout.step(CANARY, None, fleet(*units), 0.0)
     assert (newest(stage), stage.deadline) == (set(), None)
-    assert stage.memory.reason == "waits for n1: offline"
+    assert stage.memory.reason == "waiting for n1: offline"
 
 
 def test_a_first_wave_that_nobody_is_in_ends_in_a_pause() -> None:
     """It can prove nothing, ever: somebody has to promote."""
     memory = after(*ALL[1:])
     stage = rollout.step(CANARY, memory, fleet(*ALL[1:]), LATER)
-    assert stage.memory.reason == "no device of wave 1 can prove revision 2"
+    assert stage.memory.reason == "no device in wave 1 can verify revision 2"
 
 
 def test_outside_its_window_nothing_that_runs_is_changed() -> None:

@@ -185,7 +185,7 @@ def test_no_turn_begins_before_it_is_known_who_is_there(number: int) -> None:
     hub.state.listens_since = math.inf
     hub.decide()
     assert (hub.versions(), hub.course.stage.wake_at) == ([2, 1, 1], None)
-    assert hub.course.stage.memory.reason == "waits to hear who is online"
+    assert hub.course.stage.memory.reason == "waiting to learn which devices are online"
     hub.state.listens_since = hub.now
     hub.decide()
     assert hub.course.stage.wake_at == hub.state.listens_since + RETURN_WITHIN
