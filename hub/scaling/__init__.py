@@ -1,1 +1,1 @@
-"""Open this to change when load makes more or fewer replicas of a workload."""
+"""Autoscaling: adjusts a workload's replica count to its CPU load."""

@@ -1,11 +1,12 @@
-"""How busy the replicas of one workload are, and whether that calls for another number.
+"""Tracks a workload's CPU load and recommends scaling up or down.
 
-- One more after `MORE_AFTER` above the target; one fewer after `FEWER_AFTER` in which
-  the others would have stayed well below it. Without that patience the number flutters.
-- Only time that figures tell of counts: silence changes nothing.
-- A device that lies is believed no more than its replicas' limits allow.
+- Scale up by one after `SCALE_UP_DELAY` above the target. Scale down by one after
+  `SCALE_DOWN_DELAY` in which the remaining replicas would have stayed well below it.
+  The delays prevent flapping.
+- Only time covered by metrics counts; missing metrics change nothing.
+- Reported usage is capped at the replicas' CPU limits, in case a device lies.
 
-A gauge belongs to one set of replicas; when that changes, a new one begins.
+A tracker belongs to one set of replicas and is replaced when that set changes.
 """
 
 from collections.abc import Mapping
@@ -15,52 +16,52 @@ from msgspec import Struct, field
 MORE_AFTER = 90.0
 FEWER_AFTER = 1800.0
 MARGIN = 0.8
-"""Of the target: what is left after one went must not call for it again."""
+"""Fraction of the target to stay below, so that scaling down is not undone at once."""
 STALE_AFTER = 1500.0
-"""Seconds for which a figure counts: a device at ``wan`` tells every ten minutes."""
+"""Seconds for which a sample counts; a ``wan`` device reports every ten minutes."""
 
 
 class Sample(Struct, frozen=True, gc=False):
-    """Cores that the replicas on one device used, on average until ``at``."""
+    """Average CPU cores used by the replicas on one device, up to time ``at``."""
 
     at: float
     cores: float
 
 
 class Gauge(Struct, kw_only=True):
-    """A machine: `hear` takes figures in, `wish` says what follows."""
+    """Collects a workload's CPU samples and recommends a change in replica count."""
 
     copies: Mapping[str, int]
-    """Device that is heard → replicas that it is assigned."""
+    """Online device → number of replicas assigned to it."""
     cpus: float
     """Cores that one replica may use."""
     target: float
-    """Share of them that it is meant to use."""
+    """Target utilisation, as a fraction of ``cpus``."""
     _samples: dict[str, Sample] = field(default_factory=dict)
-    """The oldest first."""
+    """The latest sample of each device, oldest first."""
     _cores: float = 0.0
-    _leaning: int = 0
+    _trend: int = 0
     _since: float = 0.0
     _until: float = 0.0
 
     def hear(self, node: str, cores: float, now: float) -> bool:
-        """Take in what a device measured; return whether there is a new wish."""
+        """Record a device's CPU usage; return whether there is a new recommendation."""
         if node not in self.copies:
             return False
-        wished, was_known = self.wish(now), self.share(now) is not None
+        previous, was_known = self.wish(now), self.share(now) is not None
         sample = Sample(now, min(max(cores, 0.0), self.copies[node] * self.cpus))
         self._cores += sample.cores - self._samples.pop(node, Sample(0.0, 0.0)).cores
         self._samples[node] = sample
-        leaning = self._leans(now)
+        trend = self._current_trend(now)
         if not was_known:
             self._since = now
-        elif leaning != self._leaning:
-            self._since = self._until  # a figure is the mean of the time before it
-        self._leaning, self._until = leaning, now
-        return self.wish(now) not in {0, wished}
+        elif trend != self._trend:
+            self._since = self._until  # a sample averages the time before it
+        self._trend, self._until = trend, now
+        return self.wish(now) not in {0, previous}
 
     def share(self, now: float) -> float | None:
-        """Return how much of their cores the replicas use; None unless all told it."""
+        """Return the fraction of CPU in use; None unless all devices have reported."""
         if not self._samples or len(self._samples) < len(self.copies):
             return None
         if not 0 <= now - next(iter(self._samples.values())).at <= STALE_AFTER:
@@ -68,15 +69,15 @@ class Gauge(Struct, kw_only=True):
         return max(self._cores, 0.0) / (sum(self.copies.values()) * self.cpus)
 
     def wish(self, now: float) -> int:
-        """Return 1 for one replica more, -1 for one fewer, else 0."""
-        patience = MORE_AFTER if self._leaning > 0 else FEWER_AFTER
-        is_due = self._until - self._since >= patience
-        return self._leaning if is_due and self.share(now) is not None else 0
+        """Return 1 to add a replica, -1 to remove one, or 0."""
+        delay = MORE_AFTER if self._trend > 0 else FEWER_AFTER
+        is_due = self._until - self._since >= delay
+        return self._trend if is_due and self.share(now) is not None else 0
 
-    def _leans(self, now: float) -> int:
-        share, count = self.share(now), sum(self.copies.values())
-        if share is None:
+    def _current_trend(self, now: float) -> int:
+        usage, count = self.share(now), sum(self.copies.values())
+        if usage is None:
             return 0
-        if share > self.target:
+        if usage > self.target:
             return 1
-        return -1 if share * count < MARGIN * self.target * (count - 1) else 0
+        return -1 if usage * count < MARGIN * self.target * (count - 1) else 0

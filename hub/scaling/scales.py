@@ -1,9 +1,10 @@
-"""How many replicas each workload with a range is to have, by its gauge.
+"""The autoscaler: decides the replica count of each workload that has a range.
 
-- The number stays during a rollout, and while a replica has not started yet.
-- None goes while another is ill or not heard: that one's silence is no lack of work.
-- One more that no device can take is tried again with each decision, and is no
-  failure: the operator's least number runs.
+- The count does not change during a rollout, or while a replica is still starting.
+- It is not reduced while a replica is unhealthy or offline, because missing load from
+  that replica does not mean less work.
+- An extra replica that fits on no device is retried at each decision. That is not a
+  failure, since the configured minimum is running.
 """
 
 from collections import Counter
@@ -22,28 +23,28 @@ PERCENT = 100
 
 
 class Scaling(Struct, frozen=True, kw_only=True):
-    """One workload with a range, as it was decided last."""
+    """The autoscaler's latest decision for one workload."""
 
     workload: Workload
     gauge: Gauge
     highest: int
-    """Of its assigned slots; above `had` while a version with a wider range runs."""
+    """Highest assigned slot; above `previous` while a wider-ranged revision runs."""
     had: int
     size: int
     obstacle: str = ""
-    """Why no device can take one more."""
+    """Why no device can run another replica."""
 
     @property
     def wanted(self) -> int:
-        """Return how many to place, of each version as far as its range goes."""
+        """Return how many replicas to place; each revision caps it to its range."""
         return self.highest if self.size == self.had else self.size
 
     def told(self, now: float) -> str:
-        """Return it as people read it: how many of which range, and how busy."""
-        share, most = self.gauge.share(now), slot_kinds.most(self.workload)
-        said = f"{self.size} of {self.workload.replicas}\N{EN DASH}{most}"
-        said += "" if share is None else f", {share * PERCENT:.0f} %"
-        return f"{said}; {self.obstacle}" if self.obstacle else said
+        """Format the replica count, the range and the CPU utilisation."""
+        usage, maximum = self.gauge.share(now), slot_kinds.most(self.workload)
+        text = f"{self.size} of {self.workload.replicas}\N{EN DASH}{maximum}"
+        text += "" if usage is None else f", {usage * PERCENT:.0f} %"
+        return f"{text}; {self.obstacle}" if self.obstacle else text
 
 
 Scales = Mapping[str, Scaling]
@@ -51,109 +52,115 @@ Scales = Mapping[str, Scaling]
 
 
 class ScaleInput(Struct, frozen=True, kw_only=True):
-    """What numbers are decided from."""
+    """The input to an autoscaling decision."""
 
     deployments: Mapping[str, Deployment]
     standings: Mapping[NodeName, Standing]
     assignments: Mapping[str, Assignment]
     """By device id."""
     rolling: frozenset[str] = frozenset()
-    """Deployments whose rollout is under way."""
+    """Deployments with a rollout in progress."""
 
 
-class _Copy(Struct, frozen=True, gc=False):
+class _Replica(Struct, frozen=True, gc=False):
     node: Standing
     place: ReplicaPlace
 
     @property
     def status(self) -> ReplicaStatus | None:
-        """Return what its device says of it in this version, if that is heard."""
-        heard = self.node.heard if self.node.is_reporting else None
-        meant = (self.place.slot, self.place.version)
-        told = heard.report.replicas if heard else ()
-        return next((e for e in told if (e.slot, e.version) == meant), None)
+        """Return its status at the assigned revision, if its device is online."""
+        latest = self.node.heard if self.node.is_reporting else None
+        key = (self.place.slot, self.place.version)
+        reported = latest.report.replicas if latest else ()
+        return next((e for e in reported if (e.slot, e.version) == key), None)
 
 
-def step(known: ScaleInput, before: Scales, now: float) -> dict[str, Scaling]:
-    """Return every workload with a range, and its number from now on."""
+def step(inputs: ScaleInput, before: Scales, now: float) -> dict[str, Scaling]:
+    """Return the new replica count of every autoscaled workload."""
     ranged = {
         f"{name}/{each.name}": (deployment, each, each.scale)
-        for name, deployment in known.deployments.items()
+        for name, deployment in inputs.deployments.items()
         for each in deployment.workloads
         if each.scale and each.resources.cpus
     }
-    found: dict[str, Scaling] = {}
-    for name, copies in _copies(known, ranged).items() if ranged else ():
+    decisions: dict[str, Scaling] = {}
+    for name, replicas in _assigned_replicas(inputs, ranged).items() if ranged else ():
         deployment, workload, scale = ranged[name]
-        gauge = _gauge(before.get(name), workload, scale, copies)
-        highest = sizes.of(each.place.slot for each in copies).get(name, 0)
-        had = sizes.within(workload, highest)
-        is_changing = deployment.name in known.rolling or any(
+        tracker = _tracker_for(before.get(name), workload, scale, replicas)
+        highest = sizes.of(each.place.slot for each in replicas).get(name, 0)
+        previous = sizes.within(workload, highest)
+        is_changing = deployment.name in inputs.rolling or any(
             each.place.version != deployment.version
-            for each in copies
+            for each in replicas
             if each.node.is_reporting
         )
-        more = 0 if is_changing else _granted(gauge.wish(now), copies)
-        size = sizes.within(workload, had + more)
-        found[name] = Scaling(
-            workload=workload, gauge=gauge, highest=highest, had=had, size=size
+        change = 0 if is_changing else _allowed_change(tracker.wish(now), replicas)
+        size = sizes.within(workload, previous + change)
+        decisions[name] = Scaling(
+            workload=workload, gauge=tracker, highest=highest, had=previous, size=size
         )
-    return found
+    return decisions
 
 
 def settled(scales: Scales, placed: Placement) -> tuple[Scales, Placement]:
-    """Return both without the further replicas that found no device."""
-    found, unplaced = dict(scales), []
-    for each in placed.unplaced:
-        name = f"{deployment_of(each.slot)}/{workload_of(each.slot)}"
-        scaling = found.get(name)
-        if scaling and slot_kinds.is_extra(scaling.workload, each.slot):
+    """Return both inputs without the extra replicas that fit on no device."""
+    decisions, unplaced = dict(scales), []
+    for entry in placed.unplaced:
+        name = f"{deployment_of(entry.slot)}/{workload_of(entry.slot)}"
+        scaling = decisions.get(name)
+        if scaling and slot_kinds.is_extra(scaling.workload, entry.slot):
             size = min(scaling.size, scaling.had)
-            found[name] = structs.replace(scaling, size=size, obstacle=explain(each))
+            decisions[name] = structs.replace(
+                scaling, size=size, obstacle=explain(entry)
+            )
         else:
-            unplaced.append(each)
-    return found, structs.replace(placed, unplaced=tuple(unplaced))
+            unplaced.append(entry)
+    return decisions, structs.replace(placed, unplaced=tuple(unplaced))
 
 
 def news(before: Scales, after: Scales, now: float) -> Iterator[tuple[str, str]]:
-    """Yield each workload whose number changes or cannot, and a sentence why."""
-    for name, each in after.items():
-        share = each.gauge.share(now)
-        if share is None:
+    """Yield (workload, event text) for each workload that scales or cannot scale."""
+    for name, scaling in after.items():
+        usage = scaling.gauge.share(now)
+        if usage is None:
             continue
-        why = f"{share * PERCENT:.0f} % of their cpus were in use"
-        why += f", the target is {each.gauge.target * PERCENT:.0f} %"
-        if each.size != each.had:
-            yield name, f"replicas go from {each.had} to {each.size}: {why}"
-        elif each.obstacle and not (name in before and before[name].obstacle):
-            yield name, f"{why}; {each.obstacle}"
+        why = f"CPU usage is {usage * PERCENT:.0f} %"
+        why += f", the target is {scaling.gauge.target * PERCENT:.0f} %"
+        if scaling.size != scaling.had:
+            yield name, f"scaling from {scaling.had} to {scaling.size} replicas: {why}"
+        elif scaling.obstacle and not (name in before and before[name].obstacle):
+            yield name, f"{why}; {scaling.obstacle}"
 
 
-def _copies(known: ScaleInput, names: Iterable[str]) -> dict[str, list[_Copy]]:
-    found: dict[str, list[_Copy]] = {name: [] for name in sorted(names)}
-    for node in known.standings.values():
-        given = known.assignments.get(node.device)
-        for place in given.replicas if given and not node.is_revoked else ():
-            if (name := f"{place.deployment}/{place.workload}") in found:
-                found[name].append(_Copy(node, place))
-    return found
+def _assigned_replicas(
+    inputs: ScaleInput, names: Iterable[str]
+) -> dict[str, list[_Replica]]:
+    replicas: dict[str, list[_Replica]] = {name: [] for name in sorted(names)}
+    for node in inputs.standings.values():
+        assignment = inputs.assignments.get(node.device)
+        for place in assignment.replicas if assignment and not node.is_revoked else ():
+            if (name := f"{place.deployment}/{place.workload}") in replicas:
+                replicas[name].append(_Replica(node, place))
+    return replicas
 
 
-def _gauge(
-    before: Scaling | None, workload: Workload, scale: Scale, copies: list[_Copy]
+def _tracker_for(
+    before: Scaling | None, workload: Workload, scale: Scale, replicas: list[_Replica]
 ) -> Gauge:
-    """Return the gauge that there is, or a new one if it measured something else."""
-    heard = Counter(str(each.node.name) for each in copies if each.node.is_reporting)
-    is_same = before and (before.workload, before.gauge.copies) == (workload, heard)
+    """Return the existing tracker, or a new one if the replicas have changed."""
+    online = Counter(str(each.node.name) for each in replicas if each.node.is_reporting)
+    is_same = before and (before.workload, before.gauge.copies) == (workload, online)
     if before and is_same and before.size == before.had:
         return before.gauge
-    return Gauge(copies=heard, cpus=workload.resources.cpus, target=scale.cpu / PERCENT)
+    return Gauge(
+        copies=online, cpus=workload.resources.cpus, target=scale.cpu / PERCENT
+    )
 
 
-def _granted(wish: int, copies: list[_Copy]) -> int:
-    """Return a gauge's wish, or 0 where its figures do not tell the whole story."""
-    if wish > 0:
-        heard = (each.status for each in copies if each.node.is_reporting)
-        return wish if all(each and each.state == "running" for each in heard) else 0
-    statuses = (each.status for each in copies)
-    return wish if wish and all(each and each.healthy for each in statuses) else 0
+def _allowed_change(change: int, replicas: list[_Replica]) -> int:
+    """Return the recommended change, or 0 if replica states make it unreliable."""
+    if change > 0:
+        online = (each.status for each in replicas if each.node.is_reporting)
+        return change if all(each and each.state == "running" for each in online) else 0
+    statuses = (each.status for each in replicas)
+    return change if change and all(each and each.healthy for each in statuses) else 0
