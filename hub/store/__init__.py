@@ -1,1 +1,1 @@
-"""Open this to change the database, what is in memory, and backups."""
+"""Hub storage: the database, the in-memory state, backups and recovery."""

@@ -1,8 +1,8 @@
-"""A follower's memory, which reads along with what the leader writes.
+"""A follower hub's warm copy of the state, kept in sync with the leader's writes.
 
-To judge the documents of 10,000 devices takes many seconds. A follower has done it
-when its turn comes, and reads only the rest. It holds for one connection: behind the
-next one the database may be an older one.
+Verifying the documents of 10,000 devices takes many seconds. A follower does it in
+advance, and on failover reads only the rest. The copy is valid for one connection only,
+because the next one may lead to an older database.
 """
 
 from msgspec import structs
@@ -13,7 +13,7 @@ from hub.store.state import ANCHOR, Disk, State
 
 
 class Along:
-    """What a database holds, as far as it was read; everything blocks."""
+    """Loads the hub's state from a database incrementally; all methods block."""
 
     def __init__(self, store: Store, hub: str) -> None:
         """``hub`` is the hub's public key."""
@@ -23,23 +23,23 @@ class Along:
         self._reports: dict[str, float] = {}
 
     def read_on(self) -> State:
-        """Return it with the documents and reports that came since the last time."""
-        news = self._news()
-        return state.catch_up(self._state, news)
+        """Return the state, updated with the documents and reports since last time."""
+        changes = self._read_changes()
+        return state.catch_up(self._state, changes)
 
     def whole(self) -> State:
-        """Return all of it; nobody else may be writing."""
-        news = structs.replace(
-            self._news(),
+        """Return the complete state; no other hub may be writing."""
+        changes = structs.replace(
+            self._read_changes(),
             holdings=self._store.holdings(),
             certificates=self._store.certificates(),
             rollouts=self._store.rollouts(),
             evidence=self._store.evidence(),
         )
-        return state.catch_up(self._state, news)
+        return state.catch_up(self._state, changes)
 
-    def _news(self) -> Disk:
-        # In this order, whatever something is judged by was read as well.
+    def _read_changes(self) -> Disk:
+        # Read in this order, so that everything needed for verification is read too.
         reports = self._store.reports_but(self._reports)
         documents = self._store.documents_after(self._document)
         meta = self._store.meta()

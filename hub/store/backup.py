@@ -1,12 +1,12 @@
-"""The whole hub in one file: its database, keys and settings; made while it runs.
+"""Online backup and restore of the hub's database, keys and settings, in one file.
 
-The file is an SQLite database: the hub's own, as of one moment, and a table with the
-files beside it. It is as secret as the hub. Written beside its place and moved there
-when it is whole and on the disk, so an interrupted backup leaves the one before.
+The backup is an SQLite database: a snapshot of the hub's, plus a table with the other
+files. It must be kept as secret as the hub's keys. It is written to a temporary file
+and renamed once synced, so an interrupted backup leaves the previous one intact.
 
-Restoring writes the hub's signing key last: without it a folder holds no hub, and the
-same command begins anew. A database on a server is filled only if it is empty: so the
-same command makes a second hub.
+A restore writes the signing key last. Without it the folder does not count as a hub, so
+an interrupted restore can be repeated. A PostgreSQL database is filled only if it is
+empty, so the same command also sets up a second hub.
 """
 
 import os
@@ -30,61 +30,62 @@ from hub.store.opening import LIVE, OWNER, STANDING
 TABLE = "files"
 MAKE = f"CREATE TABLE {TABLE} (name TEXT PRIMARY KEY, content BLOB NOT NULL)"
 BESIDE = (*identity.FILES, "hub.toml", "alerts.toml", opening.PASSWORDS)
-"""What is kept of the hub's folder besides the database."""
+"""The files in the state folder that are backed up with the database."""
 
 
 def write(database: Path, target: Path, server: str = "") -> None:
-    """Write the hub of ``database`` to ``target``; only its own older backup goes.
+    """Back up the hub to ``target``, overwriting only an older backup of this hub.
 
-    With the address of a ``server``, what is there stands for that file.
-    Raises `StoreError` when that is something else, or the disk does not take it.
+    If ``server`` is a PostgreSQL URL, that database is backed up instead of the file.
+    Raises `StoreError` if ``target`` is some other file or cannot be written.
     """
-    found = _beside(database.parent)
-    _check_replaceable(target, found[identity.KEY])
-    with _errors("write", target), _workshop(target.parent) as workshop:
-        made = workshop / target.name
-        made.touch(mode=files.PRIVATE)
+    contents = _read_state_files(database.parent)
+    _check_replaceable(target, contents[identity.KEY])
+    with _translate_errors("write", target), _temp_folder(target.parent) as temp_folder:
+        temp_file = temp_folder / target.name
+        temp_file.touch(mode=files.PRIVATE)
         if server:
-            there = Settings(state=database.parent, database=server)
-            database = _fetch(there, workshop / f"{target.name}.db", _key(found))
-        with closing(sqlite3.connect(database, timeout=BUSY_FOR / 1000)) as running:
-            running.execute("VACUUM INTO ?", [str(made)])
-        with closing(sqlite3.connect(made)) as copy, copy:
+            config = Settings(state=database.parent, database=server)
+            database = _copy_from_server(
+                config, temp_folder / f"{target.name}.db", _public_key(contents)
+            )
+        with closing(sqlite3.connect(database, timeout=BUSY_FOR / 1000)) as source:
+            source.execute("VACUUM INTO ?", [str(temp_file)])
+        with closing(sqlite3.connect(temp_file)) as copy, copy:
             copy.execute(MAKE)
-            copy.executemany(f"INSERT INTO {TABLE} VALUES (?, ?)", found.items())  # noqa: S608 - our own word
-        _sync(made)
-        made.replace(target)
+            copy.executemany(f"INSERT INTO {TABLE} VALUES (?, ?)", contents.items())  # noqa: S608 - a constant
+        _sync(temp_file)
+        temp_file.replace(target)
         files.sync_folder(target.parent)
 
 
 def read(source: Path) -> dict[str, bytes]:
-    """Return the files in a backup; raise `StoreError` for anything else."""
+    """Return the files in a backup; raise `StoreError` if it is not a valid backup."""
     if not source.is_file():
         raise StoreError(f"cannot read {source}: there is no such file")
-    with _errors("read", source), closing(_reading(source)) as backup:
-        said = backup.execute("PRAGMA quick_check(1)").fetchone()[0]
-        if said != "ok":
-            raise sqlite3.DatabaseError(said.splitlines()[-1])
-        found = dict(backup.execute(f"SELECT name, content FROM {TABLE}"))  # noqa: S608
-        if identity.KEY not in found:
-            raise sqlite3.DatabaseError("there is no key in it")
-        return found
+    with _translate_errors("read", source), closing(_open_read_only(source)) as backup:
+        result = backup.execute("PRAGMA quick_check(1)").fetchone()[0]
+        if result != "ok":
+            raise sqlite3.DatabaseError(result.splitlines()[-1])
+        contents = dict(backup.execute(f"SELECT name, content FROM {TABLE}"))  # noqa: S608
+        if identity.KEY not in contents:
+            raise sqlite3.DatabaseError("it contains no signing key")
+        return contents
 
 
 def restore(
     source: Path,
     database: Path,
-    beside: Mapping[str, bytes],
+    contents: Mapping[str, bytes],
     server: str = "",
     *,
     revoke_at: float | None = None,
 ) -> tuple[str, ...]:
-    """Make the folder of ``database`` a hub again, with the files ``beside`` it.
+    """Restore a hub into the folder of ``database``, with the files in ``contents``.
 
-    With ``revoke_at``, the current time, its read credentials are revoked, and a line
-    is returned for each.
-    Raises `ConfigError` over a hub, `StoreError` for a file that is no backup, is
-    damaged, or is a newer release's.
+    If ``revoke_at`` (the current time) is given, all read credentials are revoked, and
+    a line is returned for each. Raises `ConfigError` if the folder already has a hub,
+    and `StoreError` if the file is not a backup, is damaged or is from a newer release.
     """
     folder = database.parent
     if identity.exists(folder):
@@ -92,38 +93,40 @@ def restore(
         raise ConfigError(f"{problem}; stop it and move the folder aside first")
     files.make_folder(folder)
     revoked: tuple[str, ...] = ()
-    with _errors("write", database), _workshop(folder) as workshop:
-        copy = workshop / database.name
+    with _translate_errors("write", database), _temp_folder(folder) as temp_folder:
+        copy = temp_folder / database.name
         shutil.copyfile(source, copy)
         with closing(sqlite3.connect(copy, isolation_level=None)) as fresh:
             fresh.execute(f"DROP TABLE {TABLE}")
-            fresh.execute("VACUUM")  # or the keys would be in there as well
+            fresh.execute("VACUUM")  # erases the keys from the free pages
         # Opening refuses a newer release's database, and migrates an older one's.
         with closing(Store(copy)) as store:
             if revoke_at is not None:
-                revoked = _revoke_credentials(store, _key(beside), revoke_at)
+                revoked = _revoke_credentials(store, _public_key(contents), revoke_at)
         _sync(copy)
         for name in BESIDE:
-            if name in beside and name != identity.KEY:
-                files.write(folder / name, beside[name])
+            if name in contents and name != identity.KEY:
+                files.write(folder / name, contents[name])
         if server:
-            if not _fill(Settings(state=folder, database=server), copy, _key(beside)):
+            if not _copy_to_server(
+                Settings(state=folder, database=server), copy, _public_key(contents)
+            ):
                 revoked = ()
         else:
-            sqlite.remove(database)  # of a hub that was half removed
+            sqlite.remove(database)  # left over from a half-removed hub
             copy.replace(database)
             files.sync_folder(folder)
     hand_over(folder)
-    files.write(folder / identity.KEY, beside[identity.KEY])
+    files.write(folder / identity.KEY, contents[identity.KEY])
     hand_over(folder)
     return revoked
 
 
 def hand_over(folder: Path) -> None:
-    """Give what root wrote in a folder to the folder's owner.
+    """When running as root, give the folder's files to the folder's owner.
 
-    systemd gives the state folder to the unit's user, but looks no further into one
-    that is that user's already.
+    systemd gives the state folder to the unit's user, but does not look inside a folder
+    that this user already owns.
     """
     if os.geteuid() != 0:
         return
@@ -139,40 +142,40 @@ def _revoke_credentials(store: Store, key: str, now: float) -> tuple[str, ...]:
     return tuple(event.text for event in batch.events)
 
 
-def _fetch(there: Settings, path: Path, key: str) -> Path:
-    """Copy a database on a server into a file, and return that."""
+def _copy_from_server(config: Settings, path: Path, key: str) -> Path:
+    """Copy a PostgreSQL database into an SQLite file; return its path."""
     with (
-        closing(opening.store(there, writes=False)) as shared,
+        closing(opening.store(config, writes=False)) as postgres,
         closing(Store(path)) as copy,
     ):
-        opening.check_own(shared.engine.name, shared.meta(), key)
-        copy.become(shared, {})
+        opening.check_own(postgres.engine.name, postgres.meta(), key)
+        copy.become(postgres, {})
     return path
 
 
-def _fill(there: Settings, path: Path, key: str) -> bool:
-    """Copy a file into a database on a server; False if this hub's fleet is there."""
-    with closing(opening.store(there)) as shared, closing(Store(path)) as copy:
-        is_empty = not shared.meta().get(OWNER)
+def _copy_to_server(config: Settings, path: Path, key: str) -> bool:
+    """Copy an SQLite file into PostgreSQL; False if this fleet is already there."""
+    with closing(opening.store(config)) as postgres, closing(Store(path)) as copy:
+        is_empty = not postgres.meta().get(OWNER)
         if is_empty:
-            with shared.engine.alone():
-                shared.become(copy, {OWNER: key, STANDING: LIVE})
-        opening.check_own(shared.engine.name, shared.meta(), key)
+            with postgres.engine.alone():
+                postgres.become(copy, {OWNER: key, STANDING: LIVE})
+        opening.check_own(postgres.engine.name, postgres.meta(), key)
     return is_empty
 
 
-def _key(beside: Mapping[str, bytes]) -> str:
-    seed = sealing.from_text(beside[identity.KEY].decode().strip())
+def _public_key(contents: Mapping[str, bytes]) -> str:
+    seed = sealing.from_text(contents[identity.KEY].decode().strip())
     return sealing.SigningKey(seed).public
 
 
-def _beside(folder: Path) -> Mapping[str, bytes]:
-    found = ((n, files.read(folder / n, at_most=identity.FILE_MAX)) for n in BESIDE)
-    return {name: content for name, content in found if content is not None}
+def _read_state_files(folder: Path) -> Mapping[str, bytes]:
+    pairs = ((n, files.read(folder / n, at_most=identity.FILE_MAX)) for n in BESIDE)
+    return {name: content for name, content in pairs if content is not None}
 
 
 def _check_replaceable(target: Path, key: bytes) -> None:
-    """Refuse to write over anything but an older backup of this very hub."""
+    """Refuse to overwrite anything but an older backup of this hub."""
     if not target.exists():
         return
     try:
@@ -180,19 +183,19 @@ def _check_replaceable(target: Path, key: bytes) -> None:
     except StoreError:
         is_ours = False
     if not is_ours:
-        problem = f"cannot write {target}: it is no backup of this hub"
+        problem = f"cannot write {target}: it is not a backup of this hub"
         raise StoreError(f"{problem}; choose another name")
 
 
-def _reading(path: Path) -> sqlite3.Connection:
+def _open_read_only(path: Path) -> sqlite3.Connection:
     return sqlite3.connect(f"{path.absolute().as_uri()}?mode=ro&immutable=1", uri=True)
 
 
 @contextmanager
-def _workshop(folder: Path) -> Iterator[Path]:
-    """Give a private folder on the same disk, and remove it whatever happens."""
-    with tempfile.TemporaryDirectory(prefix=".backup-", dir=folder) as made:
-        yield Path(made)
+def _temp_folder(folder: Path) -> Iterator[Path]:
+    """Yield a private temporary folder on the same file system."""
+    with tempfile.TemporaryDirectory(prefix=".backup-", dir=folder) as path:
+        yield Path(path)
 
 
 def _sync(path: Path) -> None:
@@ -204,13 +207,13 @@ def _sync(path: Path) -> None:
 
 
 @contextmanager
-def _errors(verb: str, path: Path) -> Iterator[None]:
-    """Say what is wrong in our words."""
+def _translate_errors(verb: str, path: Path) -> Iterator[None]:
+    """Convert SQLite and OS errors into `StoreError`."""
     try:
         yield
     except sqlite3.Error as error:
-        said = "it is no backup of a hub, or damaged" if verb == "read" else "failed"
-        raise StoreError(f"cannot {verb} {path}: {said} ({error})") from error
+        cause = "it is not a hub backup, or is damaged" if verb == "read" else "failed"
+        raise StoreError(f"cannot {verb} {path}: {cause} ({error})") from error
     except OSError as error:
         problem = f"cannot {verb} {path}: {error.strerror}"
         raise StoreError(f"{problem}; check the folder and its free space") from error

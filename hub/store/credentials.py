@@ -1,6 +1,6 @@
 """Revokes the read credentials in a database that is restored from a backup.
 
-Devices hand back the signed documents that a restored hub lost, but they hold no
+Devices return the signed documents that a restored hub lost, but they hold no
 dashboard links, metrics tokens or viewer certificates. The hub cannot learn which of
 those were revoked after the backup, so it revokes all of them. They are identified by
 digest or key and not by date, so a wrong clock cannot leave one valid.
@@ -18,7 +18,7 @@ REVOKED_TOKENS = "revoked-tokens"
 
 
 def revoke_all(state: State, meta: Mapping[str, str], now: float) -> Batch:
-    """Return the transaction that revokes them, with an event for each valid one."""
+    """Return the batch that revokes all read credentials, with an event for each."""
     ledger = state.ledger
     revoked_tokens = set(meta.get(REVOKED_TOKENS, "").split())
     integrations = [

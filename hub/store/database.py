@@ -1,14 +1,13 @@
-"""The hub's database, SQLite or PostgreSQL, through SQLAlchemy Core.
+"""The hub's database, SQLite or PostgreSQL, accessed through SQLAlchemy Core.
 
-- What `commit` returned from survives a power cut; a batch is one transaction, so
-  nothing is ever half there.
-- Signed documents are kept as the bytes that were signed, in the order they were
-  accepted, which is the order to judge them in again.
-- Plain values in and out, nothing of SQLAlchemy; errors are `StoreError`.
-- The same tables and statements serve both (`hub.store.engines`). The schema moves by
-  the Alembic revisions in ``hub/store/migrations``.
+- A batch is one transaction, and survives a power cut once `commit` returns.
+- Signed documents are stored as their signed bytes, in the order they were accepted,
+  which is also the order in which to verify them again.
+- The interface uses plain values, not SQLAlchemy types; errors are `StoreError`.
+- Both engines use the same tables and statements (`hub.store.engines`). The schema is
+  migrated by the Alembic revisions in ``hub/store/migrations``.
 
-Everything blocks; the daemon calls it in one thread of its own.
+All calls block; the daemon makes them from one dedicated thread.
 """
 
 from collections.abc import Generator, Iterator, Mapping, Sequence
@@ -48,7 +47,7 @@ from hub.store.tables import (
 )
 
 SCHEMA = "0004"
-"""The newest revision; `hub/store/migrations/versions` leads there."""
+"""The latest Alembic revision in ``hub/store/migrations/versions``."""
 MIGRATIONS = Path(__file__).parent / "migrations"
 EVENTS_MAX = 10_000
 """Events kept; at about 150 bytes each, 1.5 MB."""
@@ -57,87 +56,85 @@ ROWS_AT_ONCE = 500
 
 
 class Engine(Protocol):
-    """What differs between databases (`hub.store.engines`)."""
+    """The operations that differ between SQLite and PostgreSQL."""
 
     name: str
 
     def transaction(self, verb: str) -> AbstractContextManager[Connection]:
-        """Give a connection, and commit; what fails is a `StoreError`."""
+        """Yield a connection and commit afterwards; failures raise `StoreError`."""
 
     def alone(self) -> AbstractContextManager[None]:
-        """Keep hubs on other machines from leading; raise `StoreError` if one does."""
+        """Stop other hubs from becoming leader; raise `StoreError` if one is."""
 
     def hold_still(self, connection: Connection) -> None:
-        """Have a transaction see one moment, whatever others write meanwhile."""
+        """Make a transaction read one consistent snapshot."""
 
     def count_on(self, connection: Connection, table: sa.Table) -> None:
-        """Have a table number its rows behind those that were copied into it."""
+        """Make a table's id sequence continue after the rows copied into it."""
 
-    def close(self) -> None:
-        """Let go of the database."""
+    def close(self) -> None: ...
 
 
 class Store:
-    """One database; made or brought up to date when opened."""
+    """The hub's database; opening it creates or migrates the schema."""
 
-    def __init__(self, where: Path | Engine) -> None:
-        """Open a database, SQLite's at a path; raise `StoreError` if it is unusable."""
-        self.engine: Engine = Sqlite(where) if isinstance(where, Path) else where
+    def __init__(self, target: Path | Engine) -> None:
+        """Open an engine or an SQLite file; raise `StoreError` if it is unusable."""
+        self.engine: Engine = Sqlite(target) if isinstance(target, Path) else target
         try:
             if not self.is_current():
                 with self.engine.alone(), self.engine.transaction("open") as connection:
                     _migrate(connection)
         except StoreError:
-            self.close()  # which removes what SQLite keeps beside an open database
+            self.close()  # also removes SQLite's -wal and -shm files
             raise
 
     def is_current(self) -> bool:
-        """Return whether its tables are today's; raise `StoreError` for newer ones."""
+        """Return whether the schema is current; raise `StoreError` if it is newer."""
         with self.engine.transaction("open") as connection:
-            found = _schema(connection)
-        if found > SCHEMA:
-            raise files.too_new(self.engine.name, found, SCHEMA, "edge-hub")
-        return found == SCHEMA
+            revision = _schema(connection)
+        if revision > SCHEMA:
+            raise files.too_new(self.engine.name, revision, SCHEMA, "edge-hub")
+        return revision == SCHEMA
 
     def close(self) -> None:
-        """Let go of the database."""
         self.engine.close()
 
     def become(self, other: "Store", meta: Mapping[str, str]) -> None:
-        """Hold what another one holds at one moment, but for ``meta``; all or none."""
+        """Atomically replace all data with a snapshot of ``other``, plus ``meta``."""
         with self.engine.transaction("write") as connection:
             for table in META.sorted_tables:
                 connection.execute(sa.delete(table))
-            with closing(other.rows()) as parts:
-                for table, rows in parts:
+            with closing(other.rows()) as batches:
+                for table, rows in batches:
                     connection.execute(sa.insert(table), [*map(_without_nul, rows)])
             for table in (DOCUMENTS, EVENTS):
                 self.engine.count_on(connection, table)
-            _replace(connection, VALUES, _value_rows(Batch(meta=meta)))
+            _upsert(connection, VALUES, _value_rows(Batch(meta=meta)))
 
     def rows(self) -> Generator[tuple[sa.Table, list[dict[str, Any]]], None, None]:
-        """Yield everything as of one moment, some rows at a time."""
+        """Yield all rows of one snapshot, in batches."""
         with self.engine.transaction("read") as connection:
             self.engine.hold_still(connection)
             for table in META.sorted_tables:
-                found = connection.execute(sa.select(table)).mappings()
-                for rows in found.partitions(ROWS_AT_ONCE):
+                result = connection.execute(sa.select(table)).mappings()
+                for rows in result.partitions(ROWS_AT_ONCE):
                     yield table, [dict(row) for row in rows]
 
     def commit(self, batch: Batch) -> None:
-        """Write a batch durably, all of it or nothing."""
+        """Write a batch durably and atomically."""
         with self.engine.transaction("write") as connection:
             _write_documents(connection, batch.documents)
-            _replace(connection, PLACEMENTS, _placement_rows(batch))
-            _replace(connection, CERTIFICATES, _certificate_rows(batch))
-            _replace(connection, REPORTS, _report_rows(batch))
-            _replace(connection, VALUES, _value_rows(batch))
-            _replace(connection, ROLLOUTS, _rollout_rows(batch))
-            _replace(connection, EVIDENCE, _evidence_rows(batch))
+            _upsert(connection, PLACEMENTS, _placement_rows(batch))
+            _upsert(connection, CERTIFICATES, _certificate_rows(batch))
+            _upsert(connection, REPORTS, _report_rows(batch))
+            _upsert(connection, VALUES, _value_rows(batch))
+            _upsert(connection, ROLLOUTS, _rollout_rows(batch))
+            _upsert(connection, EVIDENCE, _evidence_rows(batch))
             _write_events(connection, batch.events)
 
     def documents(self) -> tuple[Stored, ...]:
-        """Return every document kept, in the order they were accepted."""
+        """Return all stored documents, in the order they were accepted."""
         query = sa.select(DOCUMENTS).order_by(DOCUMENTS.c.id)
         return tuple(_stored(row) for row in self._read(query))
 
@@ -147,28 +144,28 @@ class Store:
         return tuple(_report(row) for row in self._read(query))
 
     def documents_after(self, number: int) -> dict[int, Stored]:
-        """Return the documents that came after one, by their numbers.
+        """Return the documents after a row id, by row id.
 
-        These only rise in PostgreSQL; SQLite uses that of a dropped row again.
+        Ids only increase in PostgreSQL; SQLite reuses the id of a deleted row.
         """
         query = sa.select(DOCUMENTS).where(DOCUMENTS.c.id > number)
         rows = self._read(query.order_by(DOCUMENTS.c.id))
         return {row["id"]: _stored(row) for row in rows}
 
     def reports_but(self, known: Mapping[str, float]) -> tuple[ReportRow, ...]:
-        """Return the reports of another time than is known for their device.
+        """Return the reports whose timestamp differs from the one in ``known``.
 
-        Not those of a later one: the clocks of two leaders need not agree.
+        It need not be later, because two leaders' clocks may disagree.
         """
         with self.engine.transaction("read") as connection:
             times = connection.execute(sa.select(REPORTS.c.device, REPORTS.c.at)).all()
         new = [device for device, at in times if known.get(device) != at]
-        parts = (new[n : n + ROWS_AT_ONCE] for n in range(0, len(new), ROWS_AT_ONCE))
-        asked = (sa.select(REPORTS).where(REPORTS.c.device.in_(e)) for e in parts)
-        return tuple(_report(row) for query in asked for row in self._read(query))
+        batches = (new[n : n + ROWS_AT_ONCE] for n in range(0, len(new), ROWS_AT_ONCE))
+        queries = (sa.select(REPORTS).where(REPORTS.c.device.in_(e)) for e in batches)
+        return tuple(_report(row) for query in queries for row in self._read(query))
 
     def holdings(self) -> dict[Slot, Holding]:
-        """Return who has each numbered slot, and had it last."""
+        """Return the current or last owner of each numbered slot."""
         rows = self._read(sa.select(PLACEMENTS))
         return {
             Slot(row["slot"]): Holding(node=NodeName(row["node"]), term=row["term"])
@@ -176,16 +173,16 @@ class Store:
         }
 
     def rollouts(self) -> dict[str, KeptRollout]:
-        """Return what is remembered of rollouts; a damaged memory is a lost one."""
+        """Return the stored rollout records, skipping damaged ones."""
         rows = self._read(sa.select(ROLLOUTS))
-        found = {row["deployment"]: _kept(row) for row in rows}
-        return {name: kept for name, kept in found.items() if kept}
+        records = {row["deployment"]: _rollout_record(row) for row in rows}
+        return {name: record for name, record in records.items() if record}
 
     def evidence(self) -> dict[str, Evidence]:
-        """Return the reports that rollouts send on; damaged ones are chosen anew."""
+        """Return the stored rollout evidence; damaged entries are selected again."""
         rows = self._read(sa.select(EVIDENCE))
-        found = {row["deployment"]: _evidence(row) for row in rows}
-        return {name: each for name, each in found.items() if each}
+        decoded = {row["deployment"]: _evidence(row) for row in rows}
+        return {name: each for name, each in decoded.items() if each}
 
     def certificates(self) -> tuple[Issued, ...]:
         """Return the certificates issued, oldest first."""
@@ -196,22 +193,26 @@ class Store:
         )
 
     def forget_certificates(self, before: float) -> None:
-        """Drop certificates that ended ``before``: no list needs to name them."""
-        gone = CERTIFICATES.c.not_after < before
+        """Delete certificates that expired ``before``; no CRL needs to list them."""
+        is_expired = CERTIFICATES.c.not_after < before
         with self.engine.transaction("write") as connection:
-            connection.execute(sa.delete(CERTIFICATES).where(gone))
+            connection.execute(sa.delete(CERTIFICATES).where(is_expired))
 
     def events(
         self, after: int | None, limit: int, sought: Sought = ANY
     ) -> tuple[Event, ...]:
-        """Return the first events with a larger id, oldest first; None: the newest."""
-        query = sa.select(EVENTS).where(EVENTS.c.id > (after or 0), *_about(sought))
+        """Return the events after an id, oldest first; None returns the latest."""
+        query = sa.select(EVENTS).where(
+            EVENTS.c.id > (after or 0), *_event_filters(sought)
+        )
         order = EVENTS.c.id.desc() if after is None else EVENTS.c.id.asc()
-        found = (Event(**row) for row in self._read(query.order_by(order).limit(limit)))
-        return tuple(sorted(found, key=lambda event: event.id))
+        matches = (
+            Event(**row) for row in self._read(query.order_by(order).limit(limit))
+        )
+        return tuple(sorted(matches, key=lambda event: event.id))
 
     def meta(self) -> dict[str, str]:
-        """Return the hub's own few values."""
+        """Return the meta table: the hub's own key-value data."""
         return {row["key"]: row["value"] for row in self._read(sa.select(VALUES))}
 
     def _read(self, query: sa.Select[Any]) -> list[dict[str, Any]]:
@@ -219,8 +220,8 @@ class Store:
             return [dict(row) for row in connection.execute(query).mappings()]
 
 
-def _about(sought: Sought) -> Iterator[sa.ColumnElement[bool]]:
-    """Yield what `Sought.matches` says, in the database's words."""
+def _event_filters(sought: Sought) -> Iterator[sa.ColumnElement[bool]]:
+    """Yield the SQL conditions for an event filter."""
     columns = EVENTS.c
     if sought.site:
         yield columns.site == sought.site
@@ -238,7 +239,7 @@ def _about(sought: Sought) -> Iterator[sa.ColumnElement[bool]]:
 
 
 def _migrate(connection: Connection) -> None:
-    # 0.3 s and 10 MiB that a start without a migration does without.
+    # Imported late: it costs 0.3 s and 10 MiB, and most starts need no migration.
     from alembic import command  # noqa: PLC0415
     from alembic.config import Config  # noqa: PLC0415
 
@@ -257,10 +258,10 @@ def _schema(connection: Connection) -> str:
 
 
 def _write_documents(connection: Connection, documents: Sequence[Stored]) -> None:
-    """Add each document and drop what its kind keeps no longer."""
+    """Insert documents, and delete the older versions that are no longer kept."""
     if not documents:
         return
-    _forget(connection, documents)
+    _delete_old_versions(connection, documents)
     rows = [
         {
             "kind": each.kind,
@@ -276,47 +277,48 @@ def _write_documents(connection: Connection, documents: Sequence[Stored]) -> Non
     connection.execute(sa.insert(DOCUMENTS), rows)
 
 
-def _forget(connection: Connection, documents: Sequence[Stored]) -> None:
-    gone = [
-        {"of": each.stream, "up_to": _up_to(each), "spared": each.spares}
+def _delete_old_versions(connection: Connection, documents: Sequence[Stored]) -> None:
+    parameters = [
+        {"of": each.stream, "up_to": _newest_obsolete(each), "spared": each.spares}
         for each in documents
         if kinds.versions(each.stream)
     ]
-    if not gone:
+    if not parameters:
         return
     is_old = DOCUMENTS.c.version <= sa.bindparam("up_to")
-    is_spared = DOCUMENTS.c.version == sa.bindparam("spared")
+    is_pinned = DOCUMENTS.c.version == sa.bindparam("spared")
     of_stream = DOCUMENTS.c.stream == sa.bindparam("of")
-    is_gone = of_stream & is_old & ~is_spared
-    connection.execute(sa.delete(DOCUMENTS).where(is_gone), gone)
+    is_obsolete = of_stream & is_old & ~is_pinned
+    connection.execute(sa.delete(DOCUMENTS).where(is_obsolete), parameters)
 
 
-def _up_to(document: Stored) -> int:
-    """Return the newest version to drop; of a kind that keeps one, all before it.
+def _newest_obsolete(document: Stored) -> int:
+    """Return the highest version to delete; if one is kept, all existing ones.
 
-    The hub's own documents share a first number (root's generation), so theirs goes.
+    The hub's own documents share their first counter (root's generation), so that
+    version is deleted too.
     """
-    kept = kinds.versions(document.stream)
-    return document.counter[0] - (kept if kept > 1 else 0)
+    limit = kinds.versions(document.stream)
+    return document.counter[0] - (limit if limit > 1 else 0)
 
 
-def _replace(
+def _upsert(
     connection: Connection, table: sa.Table, rows: Sequence[Mapping[str, object]]
 ) -> None:
-    """Write rows over those with the same key, in words every database knows."""
+    """Insert rows, replacing those with the same key, in portable SQL."""
     if not rows:
         return
     (key,) = table.primary_key.columns
-    taken = [*map(_without_nul, rows)]
-    same = sa.delete(table).where(key == sa.bindparam("old"))
-    connection.execute(same, [{"old": row[key.name]} for row in taken])
-    connection.execute(sa.insert(table), taken)
+    cleaned = [*map(_without_nul, rows)]
+    delete = sa.delete(table).where(key == sa.bindparam("old"))
+    connection.execute(delete, [{"old": row[key.name]} for row in cleaned])
+    connection.execute(sa.insert(table), cleaned)
 
 
 def _placement_rows(batch: Batch) -> list[dict[str, object]]:
     return [
-        {"slot": slot, "node": held.node, "term": held.term}
-        for slot, held in batch.holdings.items()
+        {"slot": slot, "node": owner.node, "term": owner.term}
+        for slot, owner in batch.holdings.items()
     ]
 
 
@@ -338,14 +340,14 @@ def _rollout_rows(batch: Batch) -> list[dict[str, object]]:
     return [
         {
             "deployment": name,
-            "version": kept.version,
-            "memory": msgspec.json.encode(kept.memory),
+            "version": record.version,
+            "memory": msgspec.json.encode(record.memory),
         }
-        for name, kept in batch.rollouts.items()
+        for name, record in batch.rollouts.items()
     ]
 
 
-def _kept(row: Mapping[str, Any]) -> KeptRollout | None:
+def _rollout_record(row: Mapping[str, Any]) -> KeptRollout | None:
     try:
         memory = msgspec.json.decode(row["memory"], type=Memory)
     except (msgspec.MsgspecError, UnicodeError, RecursionError):
@@ -357,19 +359,19 @@ def _evidence_rows(batch: Batch) -> list[dict[str, object]]:
     return [
         {
             "deployment": name,
-            "version": found.version,
-            "proofs": msgspec.json.encode(found),
+            "version": evidence.version,
+            "proofs": msgspec.json.encode(evidence),
         }
-        for name, found in batch.evidence.items()
+        for name, evidence in batch.evidence.items()
     ]
 
 
 def _evidence(row: Mapping[str, Any]) -> Evidence | None:
     try:
-        found = msgspec.json.decode(row["proofs"], type=Evidence)
+        evidence = msgspec.json.decode(row["proofs"], type=Evidence)
     except (msgspec.MsgspecError, UnicodeError, RecursionError):
         return None
-    return found if all(each.report.is_whole for each in found.proofs) else None
+    return evidence if all(each.report.is_whole for each in evidence.proofs) else None
 
 
 def _value_rows(batch: Batch) -> list[dict[str, object]]:
@@ -383,7 +385,7 @@ def _write_events(connection: Connection, events: Sequence[Event]) -> None:
         {key: v for key, v in structs.asdict(e).items() if key != "id"} for e in events
     ]
     connection.execute(sa.insert(EVENTS), [*map(_without_nul, rows)])
-    # Rows are counted, not numbers: PostgreSQL uses those up for writes that fail.
+    # Count rows rather than ids: PostgreSQL also uses up ids for failed writes.
     newest = sa.select(EVENTS.c.id).order_by(EVENTS.c.id.desc())
     too_old = connection.execute(newest.offset(EVENTS_MAX).limit(1)).scalar()
     if too_old is not None:
@@ -391,7 +393,7 @@ def _write_events(connection: Connection, events: Sequence[Event]) -> None:
 
 
 def _without_nul(row: Mapping[str, object]) -> dict[str, object]:
-    """Return a row that PostgreSQL takes: some repeat what strangers said."""
+    """Replace NUL characters, which PostgreSQL rejects and untrusted text may have."""
     return {
         key: each.replace("\0", "\N{REPLACEMENT CHARACTER}")
         if isinstance(each, str)

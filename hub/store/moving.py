@@ -1,8 +1,8 @@
-"""Takes a fleet from one database to another, whole, while no hub runs.
+"""Moves all data to another database while the hubs are stopped.
 
-First the copy, in one transaction; then a mark in the old one, so that a forgotten hub
-does not go on there; last ``hub.toml``. Wherever a power cut ends that, the same
-command does all of it again. Nothing of the old database is removed.
+First it copies the data in one transaction. Then it marks the old database, so that a
+forgotten hub cannot keep using it. Last it updates ``hub.toml``. After a power cut, the
+same command redoes all steps. Nothing is deleted from the old database.
 """
 
 from collections.abc import Iterator
@@ -21,22 +21,22 @@ from hub.store.opening import COPY, DATABASE, LEFT, LIVE, OWNER, STANDING
 from hub.store.records import Batch
 
 
-def move(chosen: Settings, target: str, key: str) -> str:
-    """Move to a server's address, or "" for SQLite; return what the old one is called.
+def move(config: Settings, target: str, key: str) -> str:
+    """Move to a PostgreSQL URL, or "" for SQLite; return the old database's name.
 
-    ``key`` is the hub's. Raises `StoreError` where that would lose something.
+    ``key`` is the hub's public key. Raises `StoreError` if data would be lost.
     """
-    path = chosen.state / FILE
-    text = _naming(chosen, target)
-    if not chosen.database and not (chosen.state / DATABASE).exists():
-        raise StoreError(f"cannot find {chosen.state / DATABASE}: restore a backup")
+    path = config.state / FILE
+    text = _updated_toml(config, target)
+    if not config.database and not (config.state / DATABASE).exists():
+        raise StoreError(f"cannot find {config.state / DATABASE}: restore a backup")
     with (
-        closing(opening.store(chosen)) as old,
+        closing(opening.store(config)) as old,
         old.engine.alone(),
-        closing(opening.store(replace(chosen, database=target))) as new,
-        _alone(new, old, path),
+        closing(opening.store(replace(config, database=target))) as new,
+        _lock_target(new, old, path),
     ):
-        if chosen.database:
+        if config.database:
             opening.check_own(old.engine.name, old.meta() | {STANDING: LIVE}, key)
         opening.check_free(new.engine.name, new.meta(), key)
         new.become(old, {OWNER: key, STANDING: COPY})
@@ -47,11 +47,11 @@ def move(chosen: Settings, target: str, key: str) -> str:
 
 
 @contextmanager
-def _alone(new: Store, old: Store, path: Path) -> Iterator[None]:
-    """Keep hubs from the new database; whoever has its lock may be ourselves."""
-    with ExitStack() as held:
+def _lock_target(new: Store, old: Store, path: Path) -> Iterator[None]:
+    """Lock the new database; if it is the old one, we already hold its lock."""
+    with ExitStack() as stack:
         try:
-            held.enter_context(new.engine.alone())
+            stack.enter_context(new.engine.alone())
         except StoreAway as error:
             if new.engine.name != old.engine.name:
                 raise
@@ -61,18 +61,18 @@ def _alone(new: Store, old: Store, path: Path) -> Iterator[None]:
         yield
 
 
-def _naming(chosen: Settings, target: str) -> bytes:
-    """Return the hub's settings with another database, and all else as it was typed."""
-    path, state = chosen.state / FILE, {"state": chosen.state}
-    written = files.read(path, at_most=FILE_MAX) or b""
-    if settings.load({}, state, written).database != chosen.database:
-        problem = "cannot move a database that a flag or a variable names"
+def _updated_toml(config: Settings, target: str) -> bytes:
+    """Return ``hub.toml`` with the new database and all other lines unchanged."""
+    path, state = config.state / FILE, {"state": config.state}
+    content = files.read(path, at_most=FILE_MAX) or b""
+    if settings.load({}, state, content).database != config.database:
+        problem = "cannot move a database that is set by a flag or a variable"
         raise ConfigError(f"{problem}: write it into {path} first")
-    kept = (
+    other_lines = (
         line + b"\n"
-        for line in written.removeprefix(b"\xef\xbb\xbf").splitlines()
+        for line in content.removeprefix(b"\xef\xbb\xbf").splitlines()
         if line.partition(b"=")[0].strip(b" \t\"'") != b"database"
     )
-    text = b"".join(kept) + settings.render(Settings(database=target)).encode()
+    text = b"".join(other_lines) + settings.render(Settings(database=target)).encode()
     settings.load({}, state, text)
     return text

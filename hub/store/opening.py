@@ -1,7 +1,7 @@
-"""Opens the database that a hub's settings name, and knows whose it is.
+"""Opens the configured database and checks that it belongs to this hub.
 
-A file in the hub's folder is its own. A database on a server may be anybody's: it has
-the key of its hub, and no hub with another key reads along or leads there.
+An SQLite file in the state folder always does. A PostgreSQL database stores its hub's
+key, and a hub with another key may neither follow nor lead there.
 """
 
 import sys
@@ -17,20 +17,20 @@ if TYPE_CHECKING:
 
 DATABASE, PASSWORDS = "hub.db", "pgpass"
 OWNER, STANDING = "hub", "standing"
-"""Keys of the database's own values: the public key of its hub, and a word below."""
+"""Keys in the meta table: the owning hub's public key, and one of the values below."""
 LIVE, COPY, LEFT = "", "copy", "left"
-"""It is in use; no hub has used it since it was copied; its fleet has moved away."""
+"""In use; copied but not yet used by a hub; its fleet moved to another database."""
 
 
 def store(settings: Settings, *, writes: bool = True) -> Store:
-    """Return the hub's database, whoever's it is; raise `StoreError`."""
+    """Open the configured database without checking its owner; raise `StoreError`."""
     if settings.database:
         return Store(server(settings, writes=writes))
     return Store(settings.state / DATABASE)
 
 
 def server(settings: Settings, *, writes: bool = True) -> "Postgres":
-    """Return a new connection to PostgreSQL; most hubs do without its 10 MiB."""
+    """Connect to PostgreSQL; psycopg is imported only here, as it costs 10 MiB."""
     try:
         from hub.store.engines.postgres import Postgres  # noqa: PLC0415
     except ImportError as error:
@@ -40,25 +40,25 @@ def server(settings: Settings, *, writes: bool = True) -> "Postgres":
 
 
 def check_own(name: str, meta: Mapping[str, str], key: str) -> None:
-    """Raise `StoreError` unless a shared database is that of the hub with a key."""
+    """Raise `StoreError` unless a shared database belongs to the hub with this key."""
     if not meta.get(OWNER):
         problem = "it is empty"
-        advice = f"take `database` out of {FILE} and run `edge-hub move-database`, or"
+        advice = f"remove `database` from {FILE} and run `edge-hub move-database`, or"
         advice += " fill it with `edge-hub restore`"
     elif meta[OWNER] != key:
         problem = "it belongs to a hub with other keys"
-        advice = "name another database, or `edge-hub restore` that hub's backup here"
+        advice = "use another database, or `edge-hub restore` that hub's backup here"
     elif meta.get(STANDING) == LEFT:
         problem = "its fleet was moved to another database"
-        advice = f"name that one in {FILE}, or remove this hub"
+        advice = f"set that one in {FILE}, or remove this hub"
     else:
         return
     raise StoreError(f"cannot use {name}: {problem}; {advice}")
 
 
 def check_free(name: str, meta: Mapping[str, str], key: str) -> None:
-    """Raise `StoreError` unless nothing is lost when all of a database is replaced."""
+    """Raise `StoreError` if overwriting this database would lose data."""
     is_spare = meta.get(OWNER) == key and meta.get(STANDING, LIVE) != LIVE
     if meta.get(OWNER) and not is_spare:
-        advice = "name an empty one; a further hub comes by `edge-hub restore`"
+        advice = "use an empty one; to add another hub, run `edge-hub restore`"
         raise StoreError(f"cannot fill {name}: it holds a hub already; {advice}")

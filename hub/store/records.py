@@ -1,4 +1,4 @@
-"""What the hub's database keeps, as plain values; `store` writes and reads them."""
+"""Plain record types that `hub.store.database` writes and reads."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
@@ -17,7 +17,7 @@ from hub.rollouts.under_way import KeptRollout
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Stored:
-    """A signed document as it was accepted."""
+    """An accepted signed document, as stored in the database."""
 
     kind: str
     stream: str
@@ -25,26 +25,26 @@ class Stored:
     digest: str
     envelope: bytes = field(repr=False)
     at: float
-    """When the hub took it in, in seconds since the epoch."""
+    """When the hub accepted it, in seconds since the epoch."""
     spares: int = 0
-    """An older version of the stream that has to stay because of this one."""
+    """An older version of the stream that must be kept for rollback."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ReportRow:
-    """The newest report of a device, with what outlives it."""
+    """A device's latest report, with the data carried over from earlier reports."""
 
     device: str
     envelope: bytes = field(repr=False)
     facts: bytes
-    """The last facts it told, as JSON; b"" for none."""
+    """The last facts that the device reported, as JSON; b"" for none."""
     instances: tuple[str, ...]
     at: float
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Batch:
-    """What one transaction writes: all of it, or nothing."""
+    """The rows that one transaction writes atomically."""
 
     documents: tuple[Stored, ...] = ()
     holdings: Mapping[Slot, Holding] = field(default_factory=dict)
@@ -64,24 +64,24 @@ class Batch:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Seat:
-    """A hub's connection to a shared database; times are by the server's clock."""
+    """A hub's connection to a shared database; times use the server's clock."""
 
     process: int
     address: str
     """``address:port`` at which other hubs reach its API."""
     since: float
     heard_at: float
-    """When it last asked something or was answered; 0.0 if the server does not say."""
+    """When its last query began or ended; 0.0 if the server does not report it."""
     has_lock: bool
 
 
 def stored(accepted: Accepted, at: float) -> Stored:
-    """Return an accepted document as the database keeps it."""
+    """Return the database row for an accepted document."""
     return of(accepted.document, accepted.digest, accepted.envelope, at)
 
 
 def of(document: Document, digest: str, envelope: bytes, at: float) -> Stored:
-    """Return a document as the database keeps it."""
+    """Return the database row for a document."""
     return Stored(
         kind=documents.kind_of(type(document)),
         stream=document.stream,

@@ -1,16 +1,17 @@
-"""A hub that was restored from an old backup: what it lost, and who hands it in again.
+"""Tracks the documents that a hub restored from an old backup must get from devices.
 
-Whatever a device lists and the hub does not have, or has older, the hub lost: it
-commits before it publishes. Until it is back, deciding would build on what is out of
-date, and number anew what was numbered already. So the hub asks, and signs nothing.
+The hub commits before it publishes, so any document that a device lists and the hub
+lacks, or has in an older version, was lost. Deciding without it would use stale data
+and reuse sequence numbers, so the hub requests it and signs nothing meanwhile.
 
-- At most `ASKED_MAX` devices are asked for a stream: ten thousand hold the trust.
-- What comes is judged like everything else. What is refused is not asked for again.
-- The pause ends a moment after all of it came, or when its time is over. A device that
-  was there and did not hand in what it listed is not believed in this for a while:
-  nobody pauses a hub by inventing documents.
+- At most `DEVICES_PER_STREAM` devices are asked for a stream, since ten thousand may
+  hold the same trust document.
+- Returned documents are verified as usual. A refused one is not requested again.
+- The pause ends shortly after everything has arrived, or on a timeout. An online device
+  that did not return what it listed is distrusted for a while, so that it cannot pause
+  the hub by inventing documents.
 
-A machine: times are seconds since the epoch, given by the caller.
+No I/O happens here; the caller passes times in seconds since the epoch.
 """
 
 from collections.abc import Iterable, Mapping
@@ -29,21 +30,23 @@ from hub.placement.assignments import Holding
 from hub.store.strangers import Strangers
 
 ASK_FOR = 60.0
-"""Seconds a device has to hand in what it listed; a slow uplink takes half of it."""
+"""Seconds for a device to return what it listed; a slow uplink needs half of that."""
 CALM_FOR = 10.0
-"""Seconds after the last that came or was missed: the devices come back one by one,
-and each may hold what the one before did not."""
+"""Seconds to wait after the last document arrived or was found missing.
+
+Devices reconnect one by one, and each may hold something that the others did not.
+"""
 DOUBT_FOR = 3600.0
-"""Seconds in which a device that handed in nothing cannot pause the hub again."""
+"""Seconds in which a device that returned nothing cannot pause the hub again."""
 ASKED_MAX = 3
-"""Devices asked for one stream; a second one covers for the first."""
+"""Devices asked for the same stream, in case one does not answer."""
 STREAMS_MAX = 256
-"""Streams named in one message; the next ones follow when these came."""
+"""Streams per request; the next ones are requested once these have arrived."""
 WISHES_MAX = 20_000
 
 
 class Wish(Struct, frozen=True, kw_only=True):
-    """A document the hub lost, and who is asked for it."""
+    """A lost document, the devices asked for it, and the deadline."""
 
     held: Held
     devices: tuple[str, ...]
@@ -51,135 +54,140 @@ class Wish(Struct, frozen=True, kw_only=True):
 
 
 class Given(Struct, frozen=True, kw_only=True):
-    """What became of wishes whose time is over."""
+    """The outcome of the document requests that timed out."""
 
     streams: tuple[str, ...] = ()
-    """Never handed in."""
+    """Streams that no device returned."""
     doubted: tuple[str, ...] = ()
-    """Devices that were there and handed in nothing."""
+    """Devices that were online but returned nothing."""
 
 
 class Recovery(Struct, kw_only=True):
-    """What is asked for; the hub signs nothing while `is_asking`."""
+    """The open requests for lost documents; the hub signs nothing while `is_active`."""
 
     wishes: dict[str, Wish] = field(default_factory=dict)
     """By stream."""
     refused: dict[str, Held] = field(default_factory=dict)
-    """Stream → what was handed in and does not count."""
+    """Stream → the returned document that failed verification."""
     doubted: dict[str, float] = field(default_factory=dict)
-    """Device id → until when it is not believed to hold what we lost."""
+    """Device id → until when its claims to hold lost documents are ignored."""
 
     calm_at: float = 0.0
-    """When enough devices were heard to go on, 0.0 while nothing is lost."""
+    """When the quiet period ends; 0.0 while nothing is lost."""
     strangers: Strangers = field(default_factory=Strangers)
-    """Devices that were forgotten themselves."""
+    """Devices whose own enrolment the hub lost."""
     starts: dict[str, int] = field(default_factory=dict)
-    """Device with a restored disk → the start of its daemon that it has forgotten."""
+    """Device with a restored disk → the boot counter that it must continue after."""
 
     @property
     def is_asking(self) -> bool:
-        """Return whether something is asked for, or was a moment ago."""
+        """Return whether a request is open or the quiet period is still running."""
         return bool(self.wishes or self.strangers.waiting or self.calm_at)
 
     @property
     def devices(self) -> tuple[str, ...]:
-        """Return who is asked for something."""
-        named = {device for each in self.wishes.values() for device in each.devices}
-        return tuple(sorted(named))
+        """Return the ids of the devices that have an open request."""
+        ids = {device for each in self.wishes.values() for device in each.devices}
+        return tuple(sorted(ids))
 
     @property
     def said(self) -> str:
-        """Return what is waited for, in words; "" for nothing."""
+        """Describe what the hub is waiting for, or return "" if nothing."""
         streams = kinds.in_order(self.wishes)
-        streams += [f"who {node} is" for node in sorted(self.strangers.waiting)]
+        streams += [
+            f"the identity of {node}" for node in sorted(self.strangers.waiting)
+        ]
         if not streams:
-            return "what more devices may hold" if self.is_asking else ""
+            return "documents that more devices may hold" if self.is_asking else ""
         return few(streams)
 
     def asked(self, device: str) -> tuple[str, ...]:
-        """Return the streams a device is asked for now, in the order of judging."""
-        found = (s for s, each in self.wishes.items() if device in each.devices)
-        return tuple(kinds.in_order(found)[:STREAMS_MAX])
+        """Return the streams now requested from a device, in verification order."""
+        streams = (s for s, each in self.wishes.items() if device in each.devices)
+        return tuple(kinds.in_order(streams)[:STREAMS_MAX])
 
-    def hear(self, shelf: Shelf, report: Report, now: float) -> bool:
-        """Ask for what a report lists and we do not have; return whether we do."""
+    def hear(self, cache: Shelf, report: Report, now: float) -> bool:
+        """Request the listed documents that the hub lacks; return whether any."""
         if now < self.doubted.get(report.device, 0.0):
             return False
-        lost = [each for each in report.held if self._is_lost(shelf, each)]
-        for each in lost:
-            self._ask(each, report.device, now)
+        lost = [held for held in report.held if self._is_lost(cache, held)]
+        for held in lost:
+            self._request(held, report.device, now)
             self.calm_at = now + CALM_FOR
         return bool(lost)
 
-    def take(self, shelf: Shelf, device: str, numbers: Mapping[str, int]) -> None:
-        """Note the newest handed in of each stream: what is lost still counts not."""
-        for stream, number in numbers.items():
-            wish = self.wishes.get(stream)
-            kept = shelf.get(stream)
-            # Ours of a higher term has taken its place there, with a lower number.
-            is_replaced = kept and len(kept.counter) > 1 and number == kept.counter[-1]
-            is_it = wish and (is_replaced or number >= wish.held.version)
+    def take(self, cache: Shelf, device: str, versions: Mapping[str, int]) -> None:
+        """Record the returned versions; one that is still missing was refused."""
+        for stream, number in versions.items():
+            request = self.wishes.get(stream)
+            cached = cache.get(stream)
+            # A hub document with a higher term but a lower number has replaced it.
+            is_replaced = (
+                cached and len(cached.counter) > 1 and number == cached.counter[-1]
+            )
+            is_match = request and (is_replaced or number >= request.held.version)
             if (
-                wish
-                and is_it
-                and device in wish.devices
-                and self._is_lost(shelf, wish.held)
+                request
+                and is_match
+                and device in request.devices
+                and self._is_lost(cache, request.held)
             ):
-                self.refused[stream] = wish.held
-        self._forget_found(shelf)
+                self.refused[stream] = request.held
+        self._drop_fulfilled(cache)
 
     def extend(self, device: str, now: float) -> None:
-        """Give a device that hands in what counts time for the rest."""
-        for stream, wish in self.wishes.items():
-            if device in wish.devices:
-                self.wishes[stream] = replace(wish, until=now + ASK_FOR)
+        """Give a device that returned valid documents more time for the rest."""
+        for stream, request in self.wishes.items():
+            if device in request.devices:
+                self.wishes[stream] = replace(request, until=now + ASK_FOR)
 
-    def settle(self, shelf: Shelf, present: Iterable[str], now: float) -> Given:
-        """Drop what came, and what nobody handed in; ``present`` devices are doubted.
+    def settle(self, cache: Shelf, online: Iterable[str], now: float) -> Given:
+        """Drop fulfilled and timed-out requests; distrust the ``online`` devices.
 
-        A device that is away could not; when it is back, its report asks anew.
+        An offline device could not answer; its next report starts a new request.
         """
-        self._forget_found(shelf)
+        self._drop_fulfilled(cache)
         if now >= self.calm_at:
             self.calm_at = 0.0
-        over = {s: each for s, each in self.wishes.items() if now >= each.until}
-        asked = {device for each in over.values() for device in each.devices}
-        doubted = sorted(asked & set(present))
-        self.doubted.update(dict.fromkeys(doubted, now + DOUBT_FOR))
-        for stream in over:
+        expired = {s: each for s, each in self.wishes.items() if now >= each.until}
+        asked = {device for each in expired.values() for device in each.devices}
+        distrusted = sorted(asked & set(online))
+        self.doubted.update(dict.fromkeys(distrusted, now + DOUBT_FOR))
+        for stream in expired:
             del self.wishes[stream]
-        return Given(streams=tuple(kinds.in_order(over)), doubted=tuple(doubted))
+        return Given(streams=tuple(kinds.in_order(expired)), doubted=tuple(distrusted))
 
-    def _ask(self, held: Held, device: str, now: float) -> None:
-        wish = self.wishes.get(held.stream)
-        if wish is None or held.version > wish.held.version:
-            if wish is None and len(self.wishes) >= WISHES_MAX:
+    def _request(self, held: Held, device: str, now: float) -> None:
+        request = self.wishes.get(held.stream)
+        if request is None or held.version > request.held.version:
+            if request is None and len(self.wishes) >= WISHES_MAX:
                 return
-            fresh = Wish(held=held, devices=(device,), until=now + ASK_FOR)
-            self.wishes[held.stream] = fresh
-        elif held == wish.held and len(wish.devices) < ASKED_MAX:
-            devices = tuple(sorted({*wish.devices, device}))
-            self.wishes[held.stream] = replace(wish, devices=devices)
+            new = Wish(held=held, devices=(device,), until=now + ASK_FOR)
+            self.wishes[held.stream] = new
+        elif held == request.held and len(request.devices) < ASKED_MAX:
+            devices = tuple(sorted({*request.devices, device}))
+            self.wishes[held.stream] = replace(request, devices=devices)
 
-    def _forget_found(self, shelf: Shelf) -> None:
-        for stream, wish in list(self.wishes.items()):
-            if not self._is_lost(shelf, wish.held):
+    def _drop_fulfilled(self, cache: Shelf) -> None:
+        for stream, request in list(self.wishes.items()):
+            if not self._is_lost(cache, request.held):
                 del self.wishes[stream]
 
-    def _is_lost(self, shelf: Shelf, held: Held) -> bool:
+    def _is_lost(self, cache: Shelf, held: Held) -> bool:
         if held.stream.partition("/")[0] not in kinds.KINDS:
             return False
         refused = self.refused.get(held.stream)
         if refused is not None and held.version <= refused.version:
             return False
-        kept = shelf.get(held.stream)
-        return kept is None or held.version > kept.counter[-1]
+        cached = cache.get(held.stream)
+        return cached is None or held.version > cached.counter[-1]
 
 
 def question(streams: tuple[str, ...], behind: int = 0) -> bytes:
-    """Return what is published at a device's ``wanted``; b"" when nothing is asked.
+    """Return the payload for a device's ``wanted`` topic; b"" if there is none.
 
-    ``behind`` is the start that a device with a restored disk has to go on behind.
+    ``behind`` is the boot counter that a device with a restored disk must continue
+    after.
     """
     if not streams and not behind:
         return b""
@@ -189,30 +197,34 @@ def question(streams: tuple[str, ...], behind: int = 0) -> bytes:
 def holdings(
     assignments: Iterable[Assignment], known: Mapping[Slot, Holding]
 ) -> dict[Slot, Holding]:
-    """Return who has slots by assignments that came back, where that is news."""
-    found: dict[Slot, Holding] = {}
-    for each in assignments:
-        for place in each.replicas:
+    """Return the slot owners that recovered assignments add or update."""
+    owners: dict[Slot, Holding] = {}
+    for assignment in assignments:
+        for place in assignment.replicas:
             slot = Slot(place.slot)
-            before = found.get(slot) or known.get(slot)
+            before = owners.get(slot) or known.get(slot)
             if "@" in slot or (before and before.term >= place.term):
                 continue
-            found[slot] = Holding(node=NodeName(each.node), term=place.term)
-    return found
+            owners[slot] = Holding(node=NodeName(assignment.node), term=place.term)
+    return owners
 
 
-def behind(shelf: Shelf, report: Report) -> tuple[str, ...]:
-    """Return streams of which the device holds something newer than the hub, or else.
+def behind(cache: Shelf, report: Report) -> tuple[str, ...]:
+    """Return the streams that a device has in a newer or different version.
 
-    It means that the hub lost documents; devices hold theirs.
+    Devices keep their documents, so this means that the hub lost some.
     """
-    return tuple(sorted(each.stream for each in report.held if _is_beyond(shelf, each)))
+    return tuple(
+        sorted(
+            each.stream for each in report.held if _is_newer_or_different(cache, each)
+        )
+    )
 
 
-def _is_beyond(shelf: Shelf, held: Held) -> bool:
-    kept = shelf.get(held.stream)
-    if kept is None or len(kept.counter) > 1:
-        return kept is None  # the hub's own documents are compared by whole counters
-    if held.version == kept.counter[0]:
-        return held.digest != kept.digest
-    return held.version > kept.counter[0]
+def _is_newer_or_different(cache: Shelf, held: Held) -> bool:
+    cached = cache.get(held.stream)
+    if cached is None or len(cached.counter) > 1:
+        return cached is None  # the hub's own documents have multi-part counters
+    if held.version == cached.counter[0]:
+        return held.digest != cached.digest
+    return held.version > cached.counter[0]

@@ -1,9 +1,9 @@
-"""Everything the hub knows while it runs; all of it comes back from the database.
+"""The hub's in-memory state, which is rebuilt from the database at each start.
 
-The ledger says what counts, the shelf holds the bytes, reports and presence say how
-things are. `restore` judges every stored document again, in the order they were
-accepted: a changed byte never becomes trust. What fails is named in ``damaged``, and
-its sequence numbers are not used a second time.
+The trust ledger records which documents are valid, the cache holds their bytes, and
+reports and presence describe the devices. `load_state` verifies every stored document
+again, in the order of acceptance, so a modified byte is never trusted. A stream that
+fails is listed in ``damaged``, and its sequence numbers are not reused.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
@@ -45,126 +45,128 @@ from hub.store.records import ReportRow, Stored
 from hub.store.recovery import Recovery
 
 FLEET, ANCHOR = "fleet", "anchor"
-"""Keys of the database's own values, set when an operator adopts the hub."""
+"""Keys in the meta table, set when an operator adopts the hub."""
 TERM, LEADS_SINCE = "term", "leads-since"
-"""The same, set by each hub that begins to lead."""
+"""Keys in the meta table, set by each newly elected leader."""
 TERM_MAX = JUMP_MAX
-"""A new device believes no higher one; sequence numbers go on rising."""
+"""A new device rejects higher terms; sequence numbers keep rising regardless."""
 BASES_MAX = 2_000
-"""Plans whose basis is remembered beside the newest of each site; devices that hold an
-older one get everything."""
+"""Older site plans whose dependencies are remembered.
+
+A device that holds a forgotten plan is sent all dependencies.
+"""
 
 
 class FleetView(Struct, frozen=True, kw_only=True):
-    """Everything a row is made from, at one moment."""
+    """A snapshot of the fleet, from which API rows are built."""
 
     ledger: Ledger
     shelf: Shelf
     standings: Mapping[NodeName, Standing]
     assignments: Mapping[str, Assignment]
-    """Device id → what was last signed for it."""
+    """Device id → its latest signed assignment."""
     placement: Placement
     sealed: Mapping[str, frozenset[str]]
     """Device id → names of the secrets sealed to it."""
     alarms: Mapping[str, str]
-    """Device id → what is wrong with its identity."""
+    """Device id → an alarm about its identity, such as a cloned key."""
     links: Mapping[NodeName, Contact] = field(default_factory=dict)
-    """How each device is connected, and who says so."""
+    """Each device's connectivity state, with the evidence for it."""
     issued: Mapping[str, Sequence[Issued]] = field(default_factory=dict)
-    """Device's name → its certificates."""
+    """Device name → its certificates."""
     scales: Mapping[str, str] = field(default_factory=dict)
-    """``deployment/workload`` → how many of its range run, and how busy they are."""
+    """``deployment/workload`` → a summary of its replica count and CPU load."""
     former_slots: Mapping[NodeName, Sequence[Slot]] = field(default_factory=dict)
-    """Device's name → the replicas that ran there last and are assigned nowhere now."""
+    """Device name → the replicas that ran there last and are assigned nowhere now."""
     left_behind: Sequence[LeftBehind] = ()
     """Volumes whose replica is assigned to another device."""
 
 
 class State(Struct, kw_only=True):
-    """The hub's memory; ``hub`` is its own public key."""
+    """The hub's in-memory state; ``hub`` is its own public key."""
 
     hub: str
     ledger: Ledger
     term: int = 1
-    """In what the hub signs; a new leader's is above all that were signed before."""
+    """The leader term in signed documents; each new leader uses a higher one."""
     outranked: frozenset[int] = frozenset()
-    """Terms that this hub had before it learned of a higher one that its database
-    forgot. Devices may have refused what it signed in them."""
+    """Terms that this hub used before it learned of a higher one that its database had
+    lost. Devices may have refused the documents signed in them."""
     shelf: Shelf = field(default_factory=Shelf)
     heard: dict[str, Heard] = field(default_factory=dict)
     presence: dict[str, Presence] = field(default_factory=dict)
     broker_since: float = 0.0
     listens_since: float = 0.0
-    """As in `hub.fleet.devices.Signals`."""
+    """This and ``broker_since`` are as in `hub.fleet.devices.DeviceSignals`."""
     instances: dict[str, tuple[str, ...]] = field(default_factory=dict)
-    """Device id → starts of its daemon that reported."""
+    """Device id → the daemon instances (starts) that have reported."""
     assignments: dict[str, Assignment] = field(default_factory=dict)
     """Device id → the last assignment signed for it."""
     holdings: dict[Slot, Holding] = field(default_factory=dict)
     floors: dict[str, int] = field(default_factory=dict)
-    """Device id, or ``plan/<site>`` → the last sequence number of an assignment or plan
-    that is damaged."""
+    """Device id, or ``plan/<site>`` → the sequence number of a damaged assignment or
+    plan."""
     bases: dict[str, frozenset[str]] = field(default_factory=dict)
-    """Digest of a plan → digests of the documents it rests on; the newest plans."""
+    """Digest of a recent site plan → digests of the documents it depends on."""
     planned_at: dict[str, float] = field(default_factory=dict)
     """Site → when its newest plan was signed, since the hub started."""
     relay: Meeting | None = Meeting()
-    """Where devices of two sites meet, None for nowhere."""
+    """The address of the UDP relay between sites; None if it is off."""
     passing: frozenset[int] = frozenset()
-    """Ports of the relay where both sites are heard."""
+    """The relay ports on which both sites are active."""
     recovery: Recovery = field(default_factory=Recovery)
-    """What was lost with an old backup, and is asked for."""
+    """The requests for documents that were lost by restoring an old backup."""
     placed: dict[str, Deployment] = field(default_factory=dict)
-    """Deployments as they were when places were last decided."""
+    """The deployments as of the last scheduling decision."""
     placement: Placement = field(default_factory=lambda: Placement(places={}))
     former_slots: Mapping[NodeName, Sequence[Slot]] = field(default_factory=dict)
     left_behind: Sequence[LeftBehind] = ()
-    """These two are as in `FleetView`, as of the last decision."""
+    """This and ``former_slots`` are as in `FleetView`, as of the last decision."""
     is_handing_over: bool = False
-    """Whether a drained node waits for another's healthy report."""
+    """Whether a drained device is waiting for a replacement to report healthy."""
     aborted: dict[str, int] = field(default_factory=dict)
-    """Deployment → the newest of its versions that an operator aborted."""
+    """Deployment → its newest revision that an operator aborted."""
     rollouts: dict[str, KeptRollout] = field(default_factory=dict)
-    """Deployment → what is remembered of its rollout."""
+    """Deployment → the stored record of its rollout."""
     courses: Mapping[str, Course] = field(default_factory=dict)
-    """Deployment → its rollout as it was last decided."""
+    """Deployment → the state of its rollout after the last decision."""
     evidence: dict[str, Evidence] = field(default_factory=dict)
-    """Deployment → the reports that its rollout sends on."""
+    """Deployment → the health reports that its rollout forwards to devices."""
     scales: Scales = field(default_factory=dict)
-    """Workloads whose number follows their load, and what is known of that."""
+    """The autoscaled workloads, with their load."""
     decides_at: float | None = None
-    """When to decide again though nothing happens."""
+    """When to decide again even if nothing happens."""
     issued: dict[str, list[Issued]] = field(default_factory=dict)
     """Subject → its certificates."""
     viewers: Viewers = field(default_factory=Viewers)
     alarms: dict[str, str] = field(default_factory=dict)
-    """Device id → what is wrong with its identity."""
+    """Device id → an alarm about its identity, such as a cloned key."""
     beats: dict[str, Beat] = field(default_factory=dict)
-    """Device id → its newest sign of life that neighbours passed on."""
+    """Device id → its latest heartbeat forwarded by neighbours."""
     damaged: list[str] = field(default_factory=list)
-    """Streams whose newest stored document was refused when read back."""
+    """Streams whose latest stored document failed verification on loading."""
 
     @property
     def is_adopted(self) -> bool:
-        """Return whether root's newest word names this hub."""
+        """Return whether the latest trust document names this hub."""
         trust = self.ledger.trust
         return trust is not None and any(each.key == self.hub for each in trust.hubs)
 
     @property
     def staged(self) -> dict[str, Terms]:
-        """Return the deployments under a rollout, with what was signed around them."""
-        ledger, lineage = self.ledger, self.shelf.lineage
+        """Return the deployments that use a rollout, with their signed controls."""
+        ledger, history = self.ledger, self.shelf.lineage
         deployments, controls = ledger.deployments, ledger.controls
-        return under_way.terms(deployments, lineage, controls, self.aborted)
+        return under_way.terms(deployments, history, controls, self.aborted)
 
     @property
     def ground(self) -> Ground:
-        """Return what is asked for, by what is signed and remembered."""
+        """Return the deployment revisions that placement should follow."""
         return under_way.ground(self.ledger.deployments, self.staged, self.rollouts)
 
     @property
     def proofs(self) -> Sources:
-        """Return what rollouts send on, and where it is."""
+        """Return the data from which rollout evidence is selected."""
         return Sources(
             ledger=self.ledger,
             shelf=self.shelf,
@@ -175,7 +177,7 @@ class State(Struct, kw_only=True):
 
     @property
     def signals(self) -> Signals:
-        """Return what was heard, for folding."""
+        """Return the liveness data from which device status is derived."""
         return Signals(
             heard=self.heard,
             presence=self.presence,
@@ -184,17 +186,17 @@ class State(Struct, kw_only=True):
         )
 
     def view(self, now: float) -> FleetView:
-        """Return everything rows are made from, as of ``now``."""
-        standings = devices.fold(self.ledger, self.signals, now)
+        """Return a snapshot of the fleet as of ``now``."""
+        statuses = devices.fold(self.ledger, self.signals, now)
         return FleetView(
             ledger=self.ledger,
             shelf=self.shelf,
-            standings=standings,
+            standings=statuses,
             assignments=self.assignments,
             placement=self.placement,
             sealed=devices.sealed(self.ledger),
             alarms=self.alarms,
-            links=neighbours.links(standings, self.beats, now),
+            links=neighbours.links(statuses, self.beats, now),
             issued=self._without_revoked_viewers(),
             scales={name: each.told(now) for name, each in self.scales.items()},
             former_slots=self.former_slots,
@@ -215,36 +217,36 @@ class State(Struct, kw_only=True):
         return of_devices | {each.serial for each in self.revoked_viewers(now)}
 
     def take(self, accepted: Accepted) -> None:
-        """Believe an accepted document from now on."""
+        """Add an accepted document to the state."""
         self.ledger.record(accepted)
         self.viewers.record(accepted)
         self._index(accepted.document, accepted.digest, accepted.envelope)
 
     def take_own(self, document: Document, digest: str, envelope: bytes) -> None:
-        """Believe what the hub itself signed just now."""
+        """Add a document that the hub has just signed."""
         own = Known(document=document, digest=digest, envelope=envelope)
         self.ledger.record(own)
         self._index(document, digest, envelope)
 
     def hear(self, report: Report, at: float, facts: model.Facts | None) -> None:
-        """Remember a device's newest report; facts it left out are as they were."""
+        """Store a device's latest report, keeping its old facts if it has none."""
         before = self.heard.get(report.device)
-        told = facts or report.facts or (before.facts if before else None)
-        self.heard[report.device] = devices.take_in(report, at, told, before)
-        seen = self.instances.get(report.device, ())
-        self.instances[report.device] = enrolment.remembered(seen, report.instance)
+        latest_facts = facts or report.facts or (before.facts if before else None)
+        self.heard[report.device] = devices.take_in(report, at, latest_facts, before)
+        instances = self.instances.get(report.device, ())
+        self.instances[report.device] = enrolment.remembered(instances, report.instance)
 
     def report_row(self, device: str) -> ReportRow | None:
-        """Return a device's newest report as the database keeps it."""
-        heard, kept = self.heard.get(device), self.shelf.get(f"report/{device}")
-        if heard is None or kept is None:
+        """Return the database row for a device's latest report."""
+        latest, cached = self.heard.get(device), self.shelf.get(f"report/{device}")
+        if latest is None or cached is None:
             return None
         return ReportRow(
             device=device,
-            envelope=kept.envelope,
-            facts=msgspec.json.encode(heard.facts) if heard.facts else b"",
+            envelope=cached.envelope,
+            facts=msgspec.json.encode(latest.facts) if latest.facts else b"",
             instances=self.instances[device],
-            at=heard.at,
+            at=latest.at,
         )
 
     def _without_revoked_viewers(self) -> Mapping[str, Sequence[Issued]]:
@@ -266,24 +268,29 @@ class State(Struct, kw_only=True):
             before = self.aborted.get(document.name, 0)
             self.aborted[document.name] = max(document.target, before)
         if isinstance(document, Plan):
-            self._remember_basis(document, digest)
+            self._record_dependencies(document, digest)
 
     def _learn_term(self, term: int) -> None:
         if term > self.term:
             self.term, self.outranked = term, self.outranked | {self.term}
 
-    def _remember_basis(self, plan: Plan, digest: str) -> None:
+    def _record_dependencies(self, plan: Plan, digest: str) -> None:
         self.bases[digest] = basis(self.ledger, self.shelf, plan)
         if len(self.bases) > BASES_MAX + len(self.ledger.plans):
             heads = self.ledger.heads
-            newest = {heads[each.stream].digest for each in self.ledger.plans.values()}
-            older = [each for each in self.bases if each not in newest]
-            for each in older[: BASES_MAX // 2]:
-                del self.bases[each]
+            newest = {
+                heads[old_digest.stream].digest
+                for old_digest in self.ledger.plans.values()
+            }
+            older = [
+                old_digest for old_digest in self.bases if old_digest not in newest
+            ]
+            for old_digest in older[: BASES_MAX // 2]:
+                del self.bases[old_digest]
 
 
 class Disk(Struct, frozen=True, kw_only=True):
-    """What the database held at the start."""
+    """The database content from which the hub's state is built."""
 
     meta: Mapping[str, str]
     documents: Iterable[Stored] = ()
@@ -294,39 +301,41 @@ class Disk(Struct, frozen=True, kw_only=True):
     evidence: Mapping[str, Evidence] = field(default_factory=dict)
 
 
-def restore(hub: str, disk: Disk) -> State:
-    """Return the memory that belongs to a database; judges everything in it again."""
+def restore(hub: str, stored: Disk) -> State:
+    """Build the hub's state from the database, verifying every document again."""
     ledger = Ledger(
-        fleet=disk.meta.get(FLEET, ""),
-        anchor=disk.meta.get(ANCHOR, ""),
+        fleet=stored.meta.get(FLEET, ""),
+        anchor=stored.meta.get(ANCHOR, ""),
         counts_uses=True,
     )
-    return catch_up(State(hub=hub, ledger=ledger), disk)
+    return catch_up(State(hub=hub, ledger=ledger), stored)
 
 
-def catch_up(state: State, disk: Disk) -> State:
-    """Return a memory with the documents and reports that came since it was made."""
-    state.term = max(state.term, int(disk.meta.get(TERM, 1)))
-    state.viewers.load(disk.meta)
-    for stored in disk.documents:
+def catch_up(state: State, snapshot: Disk) -> State:
+    """Update a state with the documents and reports stored since it was built."""
+    state.term = max(state.term, int(snapshot.meta.get(TERM, 1)))
+    state.viewers.load(snapshot.meta)
+    for stored in snapshot.documents:
         _replay(state, stored)
-    for row in disk.reports:
+    for row in snapshot.reports:
         _replay_report(state, row)
-    state.holdings = dict(disk.holdings)
-    state.rollouts = {name: _rested(kept) for name, kept in disk.rollouts.items()}
-    state.evidence = dict(disk.evidence)
+    state.holdings = dict(snapshot.holdings)
+    state.rollouts = {
+        name: _with_timers_reset(record) for name, record in snapshot.rollouts.items()
+    }
+    state.evidence = dict(snapshot.evidence)
     state.issued = {}
-    for issued in disk.certificates:
+    for issued in snapshot.certificates:
         state.issued.setdefault(issued.subject, []).append(issued)
-    # A decision is written together with the documents it follows from.
+    # A decision is always committed together with the documents that caused it.
     state.placed = dict(state.ledger.deployments)
     return state
 
 
-def _rested(kept: KeptRollout) -> KeptRollout:
-    """Return a memory whose deadlines begin anew: nobody was heard meanwhile."""
-    memory = msgspec.structs.replace(kept.memory, is_timed=False, is_rested=True)
-    return KeptRollout(version=kept.version, memory=memory)
+def _with_timers_reset(record: KeptRollout) -> KeptRollout:
+    """Restart a rollout's deadlines: no reports arrived while the hub was down."""
+    memory = msgspec.structs.replace(record.memory, is_timed=False, is_rested=True)
+    return KeptRollout(version=record.version, memory=memory)
 
 
 def _replay(state: State, stored: Stored) -> None:
@@ -356,4 +365,4 @@ def _facts(content: bytes) -> model.Facts | None:
     try:
         return msgspec.json.decode(content, type=model.Facts) if content else None
     except msgspec.MsgspecError:
-        return None  # the next report says them again
+        return None  # a later report will contain them again

@@ -1,4 +1,4 @@
-"""The hub's tables as SQLAlchemy sees them; ``hub/store/migrations`` makes them."""
+"""SQLAlchemy definitions of the hub's tables, which the migrations create."""
 
 import sqlalchemy as sa
 

@@ -1,7 +1,7 @@
-"""The database from asyncio: one thread does all of it, in the order it was asked.
+"""Asyncio access to the database: one thread runs all calls, in order.
 
-One thread is enough (a commit takes 2 ms) and keeps SQLite's one writer one. A batch
-that was begun is finished even if who waits for it is cancelled.
+One thread is enough (a commit takes 2 ms) and gives SQLite a single writer. A batch
+that has started is finished even if its caller is cancelled.
 """
 
 import asyncio
@@ -19,7 +19,7 @@ Answer = TypeVar("Answer")
 
 
 class Archive:
-    """An open `hub.store.database.Store` and its thread."""
+    """Runs the calls to an open `Database` on a dedicated thread."""
 
     def __init__(self, store: Store) -> None:
         self._store = store
@@ -35,33 +35,33 @@ class Archive:
     async def commit(self, batch: Batch) -> None:
         """Write a batch durably; raise `StoreError` if none of it was written."""
         if batch:
-            await self._ask(lambda: self._store.commit(batch))
+            await self._run(lambda: self._store.commit(batch))
 
     async def read(self) -> Disk:
-        """Return everything the hub's memory is made from."""
-        return await self._ask(lambda: read(self._store))
+        """Return the database content from which the hub's state is built."""
+        return await self._run(lambda: read(self._store))
 
     async def meta(self) -> dict[str, str]:
-        """Return the hub's own few values."""
-        return await self._ask(self._store.meta)
+        """Return the meta table: the hub's own key-value data."""
+        return await self._run(self._store.meta)
 
     async def events(
         self, after: int | None, limit: int, sought: Sought = ANY
     ) -> tuple[Event, ...]:
-        """Return the first events with a larger id, oldest first; None: the newest."""
-        return await self._ask(lambda: self._store.events(after, limit, sought))
+        """Return the events after an id, oldest first; None returns the latest."""
+        return await self._run(lambda: self._store.events(after, limit, sought))
 
     async def forget_certificates(self, before: float) -> None:
-        """Drop certificates that ended before a time."""
-        await self._ask(lambda: self._store.forget_certificates(before))
+        """Delete the certificates that expired before a time."""
+        await self._run(lambda: self._store.forget_certificates(before))
 
-    async def _ask(self, question: Callable[[], Answer]) -> Answer:
+    async def _run(self, call: Callable[[], Answer]) -> Answer:
         loop = asyncio.get_running_loop()
-        return await asyncio.shield(loop.run_in_executor(self._thread, question))
+        return await asyncio.shield(loop.run_in_executor(self._thread, call))
 
 
 def read(store: Store) -> Disk:
-    """Return everything the hub's memory is made from."""
+    """Return the database content from which the hub's state is built."""
     return Disk(
         meta=store.meta(),
         documents=store.documents(),

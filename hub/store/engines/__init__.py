@@ -1,1 +1,1 @@
-"""Open this to change what differs between SQLite and PostgreSQL."""
+"""Database engines: the code that differs between SQLite and PostgreSQL."""

@@ -1,8 +1,9 @@
-"""A database that several hubs share: PostgreSQL, and the only import of psycopg.
+"""PostgreSQL engine, shared by several hubs, with the lock for leader election.
 
-One connection holds the leader's lock and does all writes, and it is never made anew:
-who lost the lock cannot write. Both ends ask whether the other is still there, so that
-a machine without power loses the lock after seconds and not after two hours.
+One connection holds the leader's advisory lock and does all writes. It never
+reconnects, so a hub that lost the lock cannot write (fencing). Both ends use TCP
+keepalive, so a machine that loses power loses the lock in seconds, not in two hours.
+This is the only module that imports psycopg.
 """
 
 import os
@@ -25,9 +26,9 @@ from hub.settings import without_password
 from hub.store.records import Seat
 
 LOCK = 0x74757474
-"""The number of the leader's advisory lock: "tutt"."""
+"""The id of the leader's advisory lock: "tutt" in ASCII."""
 SILENT_FOR = 4000
-"""Milliseconds until each end takes the other one's machine for gone."""
+"""Milliseconds until each end treats the other as unreachable."""
 OUR_END = {
     "connect_timeout": 3,
     "target_session_attrs": "read-write",  # of several hosts, the primary
@@ -36,7 +37,7 @@ OUR_END = {
     "keepalives_interval": 1,
     "tcp_user_timeout": SILENT_FOR,
 }
-"""Unless the address says otherwise."""
+"""Default connection options; the database URL can override them."""
 ITS_END = {
     "tcp_keepalives_idle": 1,
     "tcp_keepalives_interval": 1,
@@ -56,39 +57,41 @@ WHERE datname = current_database() AND usename = session_user
     AND starts_with(application_name, %s)
 ORDER BY backend_start
 """
-"""Who is there, by what the server knows anyway: a full disk does not hide it.
-Who waits for the server is not silent."""
+"""Lists the connected hubs from the server's own statistics, which work on a full disk.
+
+A hub that is waiting for the server counts as active.
+"""
 ADVICE = {
-    "No space left": "make room on its disk",
-    "read-only": "let it be written, or name its primary",
+    "No space left": "free up space on its disk",
+    "read-only": "make it writable, or use its primary",
     "password": "check the user, and the password in the address or in `pgpass`",
     "permission denied": "make the hub's user the owner of the database",
-    "does not exist": "make user and database first",
+    "does not exist": "create the user and the database first",
 }
 
 
 class Postgres:
-    """Implements `hub.store.database.Engine`; threads take turns."""
+    """The `DatabaseEngine` for PostgreSQL; a lock serialises access by threads."""
 
     def __init__(self, url: str, passwords: Path, *, writes: bool = True) -> None:
-        """Connect; ``passwords`` is read as libpq reads ``.pgpass``, if it is there."""
+        """Connect; ``passwords`` is an optional file in ``.pgpass`` format."""
         self.name = without_password(url)
-        self._turn = threading.RLock()
+        self._mutex = threading.RLock()
         try:
-            given: dict[str, Any] = {**OUR_END, **conninfo_to_dict(url)}
-        except psycopg.Error:  # its words repeat the password
-            advice = "check what follows `?`, and write signs in a password as %XX"
+            options: dict[str, Any] = {**OUR_END, **conninfo_to_dict(url)}
+        except psycopg.Error:  # its message would contain the password
+            advice = "check what follows `?`, and percent-encode the password"
             raise StoreError(f"cannot read {self.name}: {advice}") from None
-        # Never root's own: a command would work where the hub's unit does not.
-        given.setdefault("passfile", str(passwords))
-        with self._errors("reach"):
+        # Never use root's .pgpass: a command would then work while the service fails.
+        options.setdefault("passfile", str(passwords))
+        with self._translate_errors("reach"):
             try:
-                self._raw = psycopg.connect(**given)
+                self._raw = psycopg.connect(**options)
             except psycopg.OperationalError as error:
                 if writes or "read-only" not in str(error):
                     raise
-                self._raw = psycopg.connect(**given | {"target_session_attrs": "any"})
-        self._line = socket.socket(fileno=os.dup(self._raw.fileno()))
+                self._raw = psycopg.connect(**options | {"target_session_attrs": "any"})
+        self._socket = socket.socket(fileno=os.dup(self._raw.fileno()))
         self._engine = sa.create_engine(
             "postgresql+psycopg://", creator=lambda: self._raw, poolclass=sa.StaticPool
         )
@@ -100,103 +103,109 @@ class Postgres:
 
     @contextmanager
     def transaction(self, verb: str) -> Iterator[Connection]:
-        """Give the connection, and commit; what fails is a `StoreAway`."""
-        with self._turn, self._errors(verb), self._engine.connect() as connection:
+        """Yield the connection and commit afterwards; failures raise `StoreAway`."""
+        with (
+            self._mutex,
+            self._translate_errors(verb),
+            self._engine.connect() as connection,
+        ):
             yield connection
             connection.commit()
 
     def lock(self) -> bool:
-        """Take the leader's lock if it is free; return whether we have it."""
-        return bool(self._ask("SELECT pg_try_advisory_lock(%s)", LOCK)[0][0])
+        """Take the leader lock if it is free; return whether this hub holds it."""
+        return bool(self._query("SELECT pg_try_advisory_lock(%s)", LOCK)[0][0])
 
     @property
     def own_address(self) -> str:
-        """Return this machine's address towards the server, "" on a Unix socket."""
-        return dial.own_address(self._line)
+        """Return the local address of the connection, or "" for a Unix socket."""
+        return dial.own_address(self._socket)
 
     def sit_down(self, address: str) -> None:
-        """Let other hubs know where this one's API is."""
-        self._ask("SELECT set_config('application_name', %s, false)", CALLED + address)
+        """Publish this hub's API address to the other hubs."""
+        self._query(
+            "SELECT set_config('application_name', %s, false)", CALLED + address
+        )
 
     def seats(self) -> tuple[Seat, ...]:
-        """Return the hubs that are connected; asking is our own sign of life."""
+        """Return the connected hubs; this query is also this hub's heartbeat."""
         return tuple(
             Seat(
                 process=process,
                 address=name.removeprefix(CALLED),
                 since=since,
-                heard_at=heard_at,
+                heard_at=last_seen,
                 has_lock=has_lock,
             )
-            for process, name, since, heard_at, has_lock in self._ask(
+            for process, name, since, last_seen, has_lock in self._query(
                 SEATS, LOCK, CALLED
             )
         )
 
-    def oust(self, seat: Seat) -> None:
-        """End another hub's connection, and its lock with it."""
-        self._ask("SELECT pg_terminate_backend(%s)", seat.process)
+    def oust(self, session: Seat) -> None:
+        """Terminate another hub's connection, which releases its lock."""
+        self._query("SELECT pg_terminate_backend(%s)", session.process)
 
     @contextmanager
     def alone(self) -> Iterator[None]:
-        """Keep every hub from leading meanwhile; raise `StoreAway` if one does."""
+        """Stop any hub from becoming leader; raise `StoreAway` if one already is."""
         if not self.lock():
-            problem = f"cannot change all of {self.name}: another hub leads there"
+            problem = f"cannot lock {self.name}: another hub is its leader"
             raise StoreAway(f"{problem}; stop every other hub first")
         try:
             yield
         finally:
-            with suppress(StoreAway):  # then it went with the connection
-                self._ask("SELECT pg_advisory_unlock(%s)", LOCK)
+            with suppress(StoreAway):  # the lock was released with the connection
+                self._query("SELECT pg_advisory_unlock(%s)", LOCK)
 
     def hold_still(self, connection: Connection) -> None:
-        """Have a transaction see one moment."""
+        """Make a transaction read one consistent snapshot."""
         connection.exec_driver_sql("SET TRANSACTION ISOLATION LEVEL REPEATABLE READ")
 
     def count_on(self, connection: Connection, table: sa.Table) -> None:
-        """Set a table's sequence behind its rows."""
+        """Set a table's id sequence to its highest id."""
         sequence = sa.func.pg_get_serial_sequence(table.name, "id")
         connection.execute(sa.select(sa.func.setval(sequence, sa.func.max(table.c.id))))
 
     def sever(self) -> None:
-        """End the connection under whoever waits for its answer."""
+        """Shut down the socket, interrupting any thread that is waiting on it."""
         with suppress(OSError):
-            self._line.shutdown(socket.SHUT_RDWR)
+            self._socket.shutdown(socket.SHUT_RDWR)
 
     def close(self) -> None:
-        """End the connection, and the lock with it."""
-        with self._turn:
+        """Close the connection, which releases the lock."""
+        with self._mutex:
             self._engine.dispose()
             self._raw.close()
-            self._line.close()
+            self._socket.close()
 
     def _prepare(self) -> None:
-        ((process, encoding, synchronous),) = self._ask(
+        ((process, encoding, synchronous),) = self._query(
             "SELECT pg_backend_pid(), current_setting('server_encoding'),"
             " current_setting('synchronous_commit')"
         )
-        if process != self._raw.info.backend_pid:  # a pooler names one of its own
-            problem = "a pooler is in between, and would hand the lock to others"
-            advice = "name PostgreSQL's own port; each hub needs one connection"
+        if process != self._raw.info.backend_pid:  # a pooler reports its own PID
+            problem = "a connection pooler is in between and would share the lock"
+            advice = "use PostgreSQL's own port; each hub needs one connection"
             raise StoreError(f"cannot use {self.name}: {problem}; {advice}")
         if encoding not in {"UTF8", "SQL_ASCII"}:
-            advice = "make it anew: createdb --encoding UTF8 --template template0"
-            raise StoreError(f"cannot use {self.name}: it keeps {encoding}; {advice}")
+            advice = "recreate it: createdb --encoding UTF8 --template template0"
+            raise StoreError(f"cannot use {self.name}: it uses {encoding}; {advice}")
         durable = {"synchronous_commit": "on"} if synchronous == "off" else {}
         for name, value in (*ITS_END.items(), *durable.items()):
-            self._ask("SELECT set_config(%s, %s, false)", name, str(value))
+            self._query("SELECT set_config(%s, %s, false)", name, str(value))
 
-    def _ask(self, question: str, *values: object) -> list[tuple[Any, ...]]:
-        with self._turn, self._errors("ask"), self._raw.transaction():
-            return self._raw.execute(question, values).fetchall()
+    def _query(self, sql: str, *values: object) -> list[tuple[Any, ...]]:
+        with self._mutex, self._translate_errors("query"), self._raw.transaction():
+            return self._raw.execute(sql, values).fetchall()
 
     @contextmanager
-    def _errors(self, verb: str) -> Iterator[None]:
+    def _translate_errors(self, verb: str) -> Iterator[None]:
         try:
             yield
         except (SQLAlchemyError, psycopg.Error) as error:
-            whole = str(error.orig if isinstance(error, DBAPIError) else error)
-            said = " ".join(whole.partition("\n")[0].split())
-            found = (advice for sign, advice in ADVICE.items() if sign in said)
-            advice = next(found, "see that PostgreSQL runs, and read its log")
-            raise StoreAway(f"cannot {verb} {self.name}: {said}; {advice}") from error
+            full = str(error.orig if isinstance(error, DBAPIError) else error)
+            cause = " ".join(full.partition("\n")[0].split())
+            matches = (advice for pattern, advice in ADVICE.items() if pattern in cause)
+            advice = next(matches, "check that PostgreSQL is running, and read its log")
+            raise StoreAway(f"cannot {verb} {self.name}: {cause}; {advice}") from error

@@ -1,4 +1,4 @@
-"""A database in one file: SQLite in WAL mode, synced at each commit."""
+"""SQLite engine: one file in WAL mode, synced at each commit."""
 
 from collections.abc import Iterator
 from contextlib import AbstractContextManager, contextmanager, nullcontext
@@ -18,10 +18,10 @@ DAMAGE = ("malformed", "not a database")  # SQLITE_CORRUPT and SQLITE_NOTADB
 
 
 class Sqlite:
-    """Implements `hub.store.database.Engine`."""
+    """The `DatabaseEngine` for an SQLite file."""
 
     def __init__(self, path: Path) -> None:
-        """Find damage now rather than in the middle of a deploy."""
+        """Open the file and check it, so that damage is not found during a deploy."""
         self.name = str(path)
         self._path = path
         self._engine = sa.create_engine(f"sqlite:///{path}")
@@ -34,20 +34,20 @@ class Sqlite:
 
     @contextmanager
     def transaction(self, verb: str) -> Iterator[Connection]:
-        """Give a connection, and commit; what fails is a `StoreError`."""
+        """Yield a connection and commit afterwards; failures raise `StoreError`."""
         try:
             with self._engine.connect() as connection:
                 yield connection
                 connection.commit()
         except (SQLAlchemyError, OSError) as error:
-            said = str(error.orig) if isinstance(error, DBAPIError) else str(error)
-            if any(word in said for word in DAMAGE):
-                raise self._damaged(verb, said) from error
+            cause = str(error.orig) if isinstance(error, DBAPIError) else str(error)
+            if any(word in cause for word in DAMAGE):
+                raise self._damaged(verb, cause) from error
             advice = "check the disk's free space and permissions"
-            raise StoreError(f"cannot {verb} {self.name}: {said}; {advice}") from error
+            raise StoreError(f"cannot {verb} {self.name}: {cause}; {advice}") from error
 
     def alone(self) -> AbstractContextManager[None]:
-        """Keep nobody out: no other machine has this file."""
+        """Do nothing: no other machine can use this file."""
         return nullcontext()
 
     def hold_still(self, connection: Connection) -> None:
@@ -55,30 +55,29 @@ class Sqlite:
         connection.exec_driver_sql("BEGIN")
 
     def count_on(self, connection: Connection, table: sa.Table) -> None:
-        """Leave it to SQLite, which goes on behind the highest number."""
+        """Do nothing: SQLite continues after the highest id by itself."""
 
     def close(self) -> None:
-        """Let go of the file."""
         self._engine.dispose()
 
     def _check(self) -> None:
         with self.transaction("open") as connection:
-            said = str(connection.exec_driver_sql("PRAGMA quick_check(1)").scalar())
-        if said != "ok":
-            raise self._damaged("open", said.splitlines()[-1])
+            cause = str(connection.exec_driver_sql("PRAGMA quick_check(1)").scalar())
+        if cause != "ok":
+            raise self._damaged("open", cause.splitlines()[-1])
 
-    def _damaged(self, verb: str, said: str) -> StoreError:
+    def _damaged(self, verb: str, cause: str) -> StoreError:
         return StoreError(
-            f"cannot {verb} {self.name}: the database is damaged ({said}); stop the "
+            f"cannot {verb} {self.name}: the database is damaged ({cause}); stop the "
             f"hub, move {self._path.name}* aside and restore a backup (devices keep "
             "running meanwhile)"
         )
 
 
 def remove(path: Path) -> None:
-    """Remove a database with its log, which the next one would take for its own."""
-    for end in ("", "-wal", "-shm"):
-        files.remove(path.with_name(path.name + end))
+    """Delete a database with its WAL files, which a new one would otherwise use."""
+    for suffix in ("", "-wal", "-shm"):
+        files.remove(path.with_name(path.name + suffix))
 
 
 def _prepare(connection: Any, _record: object) -> None:  # noqa: ANN401 - DB-API

@@ -1,4 +1,4 @@
-"""Run migrations on the connection `hub.store` hands over; there is no other way in."""
+"""Alembic environment: runs migrations on the connection that `hub.store` passes in."""
 
 from alembic import context
 

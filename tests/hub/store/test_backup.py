@@ -102,7 +102,7 @@ def test_a_backup_takes_nothing_elses_place(database, tmp_path, name):
     if not path.exists():
         path.write_text("mine")
     before = path.read_bytes()
-    with pytest.raises(StoreError, match="no backup of this hub"):
+    with pytest.raises(StoreError, match="not a backup of this hub"):
         backup.write(database, path)
     assert path.read_bytes() == before
 
@@ -114,7 +114,7 @@ def test_another_hubs_backup_stays(database, target, tmp_path):
     desks.make(other.parent)
     Store(other).close()
     backup.write(other, target)
-    with pytest.raises(StoreError, match="no backup of this hub"):
+    with pytest.raises(StoreError, match="not a backup of this hub"):
         backup.write(database, target)
 
 
@@ -129,13 +129,13 @@ def test_a_hub_is_not_restored_over_another(database, target):
 def test_what_is_no_backup_restores_nothing(target, content):
     """Named before anything is written."""
     target.write_bytes(content)
-    with pytest.raises(StoreError, match="no backup of a hub, or damaged"):
+    with pytest.raises(StoreError, match="not a hub backup, or is damaged"):
         backup.read(target)
 
 
 def test_a_hubs_database_alone_is_no_backup(database):
     """It has no keys."""
-    with pytest.raises(StoreError, match="no backup of a hub"):
+    with pytest.raises(StoreError, match="not a hub backup"):
         backup.read(database)
 
 

@@ -77,7 +77,7 @@ def test_the_pause_ends_a_moment_after_it_came() -> None:
     made = asking(lists(version=3))
     made.settle(shelf_of(WEB), (N1.id,), NOW)
     assert made.wishes == {}
-    assert (made.is_asking, made.said) == (True, "what more devices may hold")
+    assert (made.is_asking, made.said) == (True, "documents that more devices may hold")
     made.settle(shelf_of(WEB), (N1.id,), NOW + CALM_FOR)
     assert (made.is_asking, made.said) == (False, "")
     assert made.doubted == {}

@@ -1,4 +1,4 @@
-"""What is remembered of rollouts, and the reports that they send on."""
+"""Add tables for rollout state and for the health reports that rollouts forward."""
 
 import sqlalchemy as sa
 from alembic import op

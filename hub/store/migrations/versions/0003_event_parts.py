@@ -1,4 +1,4 @@
-"""What events say beside their sentence: where, which slot, why, how fast."""
+"""Add structured columns to events: site, device, slot, cause and timings."""
 
 import sqlalchemy as sa
 from alembic import op

@@ -1,4 +1,4 @@
-"""What events say of the runs of jobs."""
+"""Add event columns for job runs: run, outcome, attempt, exit code and duration."""
 
 import sqlalchemy as sa
 from alembic import op

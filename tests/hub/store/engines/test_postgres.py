@@ -55,7 +55,7 @@ def test_commits_wait_for_the_disk_whatever_the_server_prefers(postgresql) -> No
 
 def test_a_database_that_cannot_keep_every_text_is_refused(postgresql) -> None:
     """Now, and not at the first event with an arrow in it."""
-    with pytest.raises(StoreError, match="LATIN1; make it anew"):
+    with pytest.raises(StoreError, match="LATIN1; recreate it"):
         Postgres(postgresql.fresh("ENCODING LATIN1 TEMPLATE template0"), NONE)
 
 
@@ -104,7 +104,7 @@ def test_a_pooler_is_refused(postgresql, tmp_path: Path, mode: str) -> None:
     url = f"postgresql://tutti@127.0.0.1:{port}/postgres"
     with (
         postgres.running(words, tmp_path / "log", url),
-        pytest.raises(StoreError, match="a pooler is in between"),
+        pytest.raises(StoreError, match="pooler is in between"),
     ):
         Postgres(url, NONE)
 
