@@ -1,1 +1,1 @@
-"""Open this to change who takes over a lost neighbour's work, and who gives it back."""
+"""Failover without the hub: devices take over a failed neighbour's replicas."""

@@ -1,9 +1,9 @@
-"""A claim: what a device says of one movable slot it holds, or is about to hold.
+"""Claims: a device's gossip that it owns, or is about to own, a movable slot.
 
-It travels as the body of a rumour whose key is the slot; the mesh signs it for its
-device, so whoever reads one knows who said it. MessagePack, because claims share
-datagrams of 1,200 bytes. A rumour stays with those who heard it, so a claim is said
-again only when it changed, or when somebody came who may have missed it.
+A claim is the body of a gossip entry whose key is the slot. The mesh signs it, so its
+author is known. It uses MessagePack, because claims share datagrams of 1,200 bytes.
+Peers keep gossip entries, so a claim is resent only when it changes or when a peer
+appears that may have missed it.
 """
 
 from collections.abc import Mapping
@@ -17,8 +17,8 @@ from edge.names import SLOT, Counter, Slot
 from netmesh.view import View
 
 ClaimState = Literal["prepared", "starting", "running"]
-"""``prepared``: could start at once, and waits for the lease of a ``strict`` slot."""
-CLAIM_MAX = 64  # bytes of a body; a real one has about 30
+"""``prepared``: ready to start, but waiting for the lease of a ``strict`` slot."""
+CLAIM_MAX = 64  # a real claim has about 30
 RANK = {"prepared": 0, "starting": 1, "running": 2}
 
 
@@ -32,7 +32,7 @@ class _Body(msgspec.Struct, frozen=True, array_like=True):
 
 
 class Claim(Struct, frozen=True, kw_only=True):
-    """One device's word on one slot."""
+    """One device's claim to a slot."""
 
     slot: Slot
     device: str
@@ -41,21 +41,21 @@ class Claim(Struct, frozen=True, kw_only=True):
     state: ClaimState = "starting"
     is_healthy: bool = False
     running_for: float = 0.0
-    """Seconds its copy had run without a break when the claim was made."""
+    """Seconds for which its replica had run uninterrupted when the claim was made."""
     ended: int = 0
-    """Of a job: what is over, as in `edge.model.ReplicaStatus`."""
+    """For a job, its finished runs, as in `edge.model.ReplicaStatus`."""
 
     @property
     def is_holding(self) -> bool:
-        """Return whether it says that it runs the slot, or is starting it."""
+        """Return whether the device is running or starting the slot."""
         return self.state != "prepared"
 
 
 def encode(claim: Claim) -> bytes:
-    """Return the body of the rumour.
+    """Encode a claim as the body of a gossip entry.
 
-    The first release reads no claim with ``ended``, and would take the slot for free.
-    Only jobs have it, which that release does not run.
+    The first release cannot read a claim with ``ended`` and would treat the slot as
+    free. Only jobs have that field, and that release does not run jobs.
     """
     body = (
         claim.term,
@@ -68,23 +68,23 @@ def encode(claim: Claim) -> bytes:
 
 
 def decode(device: str, slot: str, body: bytes) -> Claim | None:
-    """Return a peer's claim; None for a withdrawn one and for what is none."""
+    """Decode a peer's claim; return None if it is withdrawn or malformed."""
     if not body or len(body) > CLAIM_MAX or SLOT.fullmatch(slot) is None:
         return None
     try:
-        said = msgspec.msgpack.decode(body, type=_Body)
+        fields = msgspec.msgpack.decode(body, type=_Body)
     except (msgspec.MsgspecError, UnicodeError, RecursionError):
         return None
-    words: tuple[ClaimState, ...] = ("prepared", "starting", "running")
+    states: tuple[ClaimState, ...] = ("prepared", "starting", "running")
     return Claim(
         slot=Slot(slot),
         device=device,
-        term=said.term,
-        version=said.version,
-        state=words[said.state],
-        is_healthy=said.is_healthy,
-        running_for=said.running_for,
-        ended=said.ended,
+        term=fields.term,
+        version=fields.version,
+        state=states[fields.state],
+        is_healthy=fields.is_healthy,
+        running_for=fields.running_for,
+        ended=fields.ended,
     )
 
 
@@ -92,28 +92,28 @@ WITHDRAWN = b""
 
 
 class Announced(Struct):
-    """What was announced last, by slot, and who was there to hear it."""
+    """Tracks the claims last announced, and the peers that were alive to get them."""
 
-    _said: dict[Slot, bytes] = field(default_factory=dict)
-    _heard_by: frozenset[str] = frozenset()
+    _sent: dict[Slot, bytes] = field(default_factory=dict)
+    _recipients: frozenset[str] = frozenset()
 
-    def news(self, view: View, held: Mapping[Slot, Claim]) -> dict[Slot, bytes]:
-        """Return the rumours to spread now, by slot; `WITHDRAWN` ends one."""
+    def news(self, view: View, current: Mapping[Slot, Claim]) -> dict[Slot, bytes]:
+        """Return the gossip to send now, by slot; `WITHDRAWN` removes an entry."""
         alive = frozenset(
             each.device for each in view.peers.values() if each.state == "alive"
         )
-        is_new = bool(alive - self._heard_by)
-        gone = sorted(self._said.keys() - held.keys())
-        # How long a copy runs changes all the time, and nothing else does.
-        shapes = {
+        has_new_peer = bool(alive - self._recipients)
+        gone = sorted(self._sent.keys() - current.keys())
+        # Ignore the running time, which is the only field that changes constantly.
+        stable = {
             slot: encode(replace(each, running_for=0.0))
-            for slot, each in sorted(held.items())
+            for slot, each in sorted(current.items())
         }
         changed = [
-            slot for slot, shape in shapes.items() if self._said.get(slot) != shape
+            slot for slot, body in stable.items() if self._sent.get(slot) != body
         ]
-        self._said, self._heard_by = shapes, alive
-        told = [*shapes] if is_new else changed
+        self._sent, self._recipients = stable, alive
+        to_send = [*stable] if has_new_peer else changed
         return dict.fromkeys(gone, WITHDRAWN) | {
-            slot: encode(held[slot]) for slot in told
+            slot: encode(current[slot]) for slot in to_send
         }

@@ -1,7 +1,7 @@
-"""Slots whose workloads share a device: whoever has the first of them has them all.
+"""Failover of co-located slots: the owner of a group's first slot owns all of it.
 
-A step of failover is taken with that one alone, so no two neighbours can end up with
-parts of it. The others follow: owner, term, what waits and what is said.
+A failover step considers only the first slot, so that two neighbours cannot end up with
+parts of a group. The other slots copy its owner, term, waits and claims.
 """
 
 from collections.abc import Callable, Mapping
@@ -19,107 +19,111 @@ from node.failover.owners import Owner, Tenure
 from node.failover.scene import Outcome, Own, Scene
 
 Companies = Mapping[Slot, tuple[Slot, ...]]
-"""The first slot of each → all of them, that one included."""
+"""The first slot of each group → all its slots, including the first."""
 Value = TypeVar("Value")
 
 
-def step(failover: Failover, scene: Scene, now: float) -> Outcome:
-    """Return what a step of failover comes to for every slot."""
-    found = companies(scene.movable)
-    if not found:
-        return failover.step(scene, now)
-    tenure = failover.tenure
-    others = frozenset(slot for slots in found.values() for slot in slots[1:])
-    versions, ended = _of(tenure.versions, others), _of(tenure.ended, others)
-    for slots in found.values():
-        _lead(tenure, slots)
-    outcome = failover.step(condensed(scene, found), now)
-    for first, slots in found.items():
-        _follow(tenure, first, slots)
-    tenure.versions |= versions
-    tenure.ended |= ended
-    conflicts.hear_versions(tenure, conflicts.collect(scene))
-    return expanded(outcome, scene, found, tenure)
+def step(failover: Failover, snapshot: Scene, now: float) -> Outcome:
+    """Run a failover step, treating each co-location group as one slot."""
+    groups = companies(snapshot.movable)
+    if not groups:
+        return failover.step(snapshot, now)
+    ownership = failover.tenure
+    others = frozenset(slot for slots in groups.values() for slot in slots[1:])
+    versions, ended = _only(ownership.versions, others), _only(ownership.ended, others)
+    for slots in groups.values():
+        _seed_first_slot(ownership, slots)
+    outcome = failover.step(condensed(snapshot, groups), now)
+    for first, slots in groups.items():
+        _copy_owner(ownership, first, slots)
+    ownership.versions |= versions
+    ownership.ended |= ended
+    conflicts.hear_versions(ownership, conflicts.collect(snapshot))
+    return expanded(outcome, snapshot, groups, ownership)
 
 
 def companies(movable: Mapping[Slot, Movable]) -> dict[Slot, tuple[Slot, ...]]:
-    """Return the slots that share a device, by the first of them."""
-    found: dict[Slot, tuple[Slot, ...]] = {}
-    for slot, each in movable.items():
-        if each.beside:
-            slots = tuple(sorted(one for one, _ in together.slots(each.ask, slot)))
-            found[slots[0]] = slots
-    return found
+    """Return the co-location groups, keyed by their first slot."""
+    groups: dict[Slot, tuple[Slot, ...]] = {}
+    for slot, entry in movable.items():
+        if entry.beside:
+            slots = tuple(
+                sorted(member for member, _ in together.slots(entry.ask, slot))
+            )
+            groups[slots[0]] = slots
+    return groups
 
 
-def _lead(tenure: Tenure, slots: tuple[Slot, ...]) -> None:
-    """Have the first slot say who has them: in another version it was another one.
+def _seed_first_slot(ownership: Tenure, slots: tuple[Slot, ...]) -> None:
+    """Give the first slot the group's owner; another revision may order it otherwise.
 
-    What an operator's word took from one of them, it took from all.
+    If an operator's order took one slot away, it took all of them.
     """
-    known = [tenure.owners[slot] for slot in slots if slot in tenure.owners]
-    if not known:
+    recorded = [ownership.owners[slot] for slot in slots if slot in ownership.owners]
+    if not recorded:
         return
-    newest = max(known, key=lambda each: (each.term, each.device))
-    is_given_up = any(not each.device for each in known)
+    newest = max(recorded, key=lambda each: (each.term, each.device))
+    is_given_up = any(not each.device for each in recorded)
     if is_given_up:
-        tenure.owners[slots[0]] = Owner(device="", term=newest.term)
+        ownership.owners[slots[0]] = Owner(device="", term=newest.term)
     else:
-        tenure.owners.setdefault(slots[0], newest)
+        ownership.owners.setdefault(slots[0], newest)
 
 
-def _follow(tenure: Tenure, first: Slot, slots: tuple[Slot, ...]) -> None:
-    if owner := tenure.owners.get(first):
-        tenure.owners.update(dict.fromkeys(slots, owner))
+def _copy_owner(ownership: Tenure, first: Slot, slots: tuple[Slot, ...]) -> None:
+    if owner := ownership.owners.get(first):
+        ownership.owners.update(dict.fromkeys(slots, owner))
 
 
-def condensed(scene: Scene, found: Companies) -> Scene:
-    """Return a scene in which one slot stands for all that share its device."""
+def condensed(snapshot: Scene, groups: Companies) -> Scene:
+    """Return an input in which each group is represented by its first slot."""
     return replace(
-        scene,
-        view=_heard(scene.view, found),
-        movable=_firsts(scene.movable, found),
-        planned=_newest(scene.planned, found, lambda each: each[::-1]),
-        versions=_newest(scene.versions, found, lambda each: each),
-        offered=_newest(scene.offered, found, lambda each: each),
-        own=_firsts(scene.own, found)
+        snapshot,
+        view=_collapse_claims(snapshot.view, groups),
+        movable=_without_followers(snapshot.movable, groups),
+        planned=_collapse_to_highest(snapshot.planned, groups, lambda each: each[::-1]),
+        versions=_collapse_to_highest(snapshot.versions, groups, lambda each: each),
+        offered=_collapse_to_highest(snapshot.offered, groups, lambda each: each),
+        own=_without_followers(snapshot.own, groups)
         | {
-            first: _joint([scene.own.get(slot, Own()) for slot in slots])
-            for first, slots in found.items()
+            first: _combine([snapshot.own.get(slot, Own()) for slot in slots])
+            for first, slots in groups.items()
         },
     )
 
 
 def expanded(
-    outcome: Outcome, scene: Scene, found: Companies, tenure: Tenure
+    outcome: Outcome, snapshot: Scene, groups: Companies, ownership: Tenure
 ) -> Outcome:
-    """Return an outcome with every slot in it; ``tenure`` knows what ran in each."""
-    places = _all(outcome.places, found)
-    standby = tuple(_all(dict.fromkeys(outcome.standby), found))
+    """Expand an outcome to all slots; ``ownership`` knows what ran in each."""
+    places = _expand(outcome.places, groups)
+    standby = tuple(_expand(dict.fromkeys(outcome.standby), groups))
     claims = {}
-    for slot, each in _all(outcome.claims, found).items():
-        own = scene.own.get(slot, Own())
-        version = own.version or each.version
-        claims[slot] = replace(each, slot=slot, version=version, ended=own.ended)
+    for slot, claim in _expand(outcome.claims, groups).items():
+        own = snapshot.own.get(slot, Own())
+        version = own.version or claim.version
+        claims[slot] = replace(claim, slot=slot, version=version, ended=own.ended)
     return replace(
         outcome,
         places=places,
-        versions=tenure.had((*places, *standby), scene.versions),
-        ended={slot: tenure.ended[slot] for slot in places if slot in tenure.ended},
-        waits=_all(outcome.waits, found),
-        homeless=_all(outcome.homeless, found),
+        versions=ownership.had((*places, *standby), snapshot.versions),
+        ended={
+            slot: ownership.ended[slot] for slot in places if slot in ownership.ended
+        },
+        waits=_expand(outcome.waits, groups),
+        homeless=_expand(outcome.homeless, groups),
         standby=standby,
         claims=claims,
         told=tuple(
-            replace(each, subject=slot)
-            for each in outcome.told
-            for slot in found.get(Slot(each.subject), (each.subject,))
+            replace(claim, subject=slot)
+            for claim in outcome.told
+            for slot in groups.get(Slot(claim.subject), (claim.subject,))
         ),
     )
 
 
-def _joint(own: list[Own]) -> Own:
-    """Return how several containers are as one: well if all of them are."""
+def _combine(own: list[Own]) -> Own:
+    """Combine several containers' states; a group is healthy only if all are."""
     return Own(
         is_running=any(each.is_running for each in own),
         is_healthy=all(each.is_healthy for each in own),
@@ -130,50 +134,54 @@ def _joint(own: list[Own]) -> Own:
     )
 
 
-def _heard(view: View, found: Companies) -> View:
-    """Return a view in which who claims some of the slots claims the first."""
+def _collapse_claims(view: View, groups: Companies) -> View:
+    """Return a view in which a claim to any slot of a group claims the first."""
     rumours = {
-        device: {**_claimed(said, found), **said}
-        for device, said in view.rumours.items()
+        device: {**_first_slot_claims(entries, groups), **entries}
+        for device, entries in view.rumours.items()
     }
     return replace(view, rumours=rumours)
 
 
-def _claimed(said: Mapping[str, bytes], found: Companies) -> dict[str, bytes]:
+def _first_slot_claims(
+    entries: Mapping[str, bytes], groups: Companies
+) -> dict[str, bytes]:
     return {
-        first: said[slot]
-        for first, slots in found.items()
+        first: entries[slot]
+        for first, slots in groups.items()
         for slot in reversed(slots)
-        if slot in said
+        if slot in entries
     }
 
 
-def _of(known: Mapping[Slot, Value], slots: frozenset[Slot]) -> dict[Slot, Value]:
-    return {slot: each for slot, each in known.items() if slot in slots}
+def _only(values: Mapping[Slot, Value], slots: frozenset[Slot]) -> dict[Slot, Value]:
+    return {slot: each for slot, each in values.items() if slot in slots}
 
 
-def _firsts(known: Mapping[Slot, Value], found: Companies) -> dict[Slot, Value]:
-    """Return what is known of each slot that stands for itself, or for others."""
-    others = {slot for slots in found.values() for slot in slots[1:]}
-    return {slot: each for slot, each in known.items() if slot not in others}
-
-
-def _newest(
-    known: Mapping[Slot, Value], found: Companies, rank: Callable[[Value], Any]
+def _without_followers(
+    values: Mapping[Slot, Value], groups: Companies
 ) -> dict[Slot, Value]:
-    """Return the same, with the highest that is known of any for the first of them."""
-    joint = {
-        first: max((known[slot] for slot in slots if slot in known), key=rank)
-        for first, slots in found.items()
-        if not known.keys().isdisjoint(slots)
+    """Drop the values of all group members but the first."""
+    others = {slot for slots in groups.values() for slot in slots[1:]}
+    return {slot: each for slot, each in values.items() if slot not in others}
+
+
+def _collapse_to_highest(
+    values: Mapping[Slot, Value], groups: Companies, rank: Callable[[Value], Any]
+) -> dict[Slot, Value]:
+    """Keep one value per group, the highest, under the group's first slot."""
+    highest = {
+        first: max((values[slot] for slot in slots if slot in values), key=rank)
+        for first, slots in groups.items()
+        if not values.keys().isdisjoint(slots)
     }
-    return _firsts(known, found) | joint
+    return _without_followers(values, groups) | highest
 
 
-def _all(known: Mapping[Slot, Value], found: Companies) -> dict[Slot, Value]:
-    """Return what is known of each slot that stands for others for all of them."""
+def _expand(values: Mapping[Slot, Value], groups: Companies) -> dict[Slot, Value]:
+    """Copy the value of each group's first slot to all its slots."""
     return {
         slot: each
-        for first, each in known.items()
-        for slot in found.get(first, (first,))
+        for first, each in values.items()
+        for slot in groups.get(first, (first,))
     }

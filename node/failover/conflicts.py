@@ -1,32 +1,30 @@
-"""What neighbours' claims change about who holds a slot.
+"""Split-brain resolution: decides who owns a slot when devices' claims conflict.
 
-Rules:
+- The highest term wins, but a claim is ignored while the owner is reachable and claims
+  the slot itself, so a lying device cannot take it away. An owner that is leaving or
+  drained wants to be relieved, and has no such protection.
+- This device yields its own slot only to a *healthy* claim with a higher term, and only
+  if one of these holds: two-way contact with the claimant was lost since it got the
+  slot; its replica is not running; it is leaving; the claimant is the original owner;
+  or both took the slot in the same race. Agreement by the hub's plan proves nothing,
+  because the hub learned it from the claimant.
+- If this device's replica stays (see below), it raises its term above all others, which
+  informs them. It does the same if the other replica should stay but its claim is
+  unproven. If both insist, a hash decides; if its winner is not trusted either, the
+  device that may yield does.
+- ``strict`` slots follow their lease: no claim counts while this device holds it. It
+  still outbids a higher term, or peers would look for the slot elsewhere long after the
+  claimant gave up. A peer whose recorded owner is reachable but claims nothing accepts
+  the device that does claim the slot, whatever its term.
 
-- The highest term wins, but a claim is ignored while the slot's holder is heard and
-  says that it holds it: a liar cannot talk a slot away from its holder. One that is
-  leaving or drained waits to be relieved, and is not protected so.
-- A slot of our own goes to another only for a *healthy* claim of a higher term, and
-  only if contact both ways with the claimant was lost since our tenure began, or our
-  copy does not run, or we are leaving, or it goes back to whom it was taken from, or
-  both took it in the same race. The hub's plan saying the same is no proof: the hub
-  has it from the claimant.
-- If ours is the copy that stays (below), our term is raised above
-  all others; that is how the others hear of it. So it is if the other's should stay and
-  may not have the slot. When both insist a lot decides; when the winner of the lot is
-  not believed either, whoever may yield does.
-- ``strict`` slots follow their lease: while we hold it no claim counts. One of a
-  higher term makes us raise ours: who heard it would look for the slot elsewhere, long
-  after the claimant gave way. And who does look there, at one that is heard and claims
-  nothing, believes the one that says it has it, whatever its term.
+When two devices run one slot and reconnect, the workload's ``rejoin`` policy says which
+replica stays. All devices compute the same answer from the same claims, without
+negotiating:
 
-When two devices run one slot and hear each other again, the operator declared for the
-workload which copy stays. Every party computes the same answer from the same claims, so
-nobody negotiates:
-
-- ``keep_original``: whoever held the slot before it was taken over;
+- ``keep_original``: the owner before the takeover;
 - ``keep_taker``: the highest term;
-- ``keep_longest``: the copy that has run longest without a break, so that a partition
-  restarts nothing that never stopped, and a device that rebooted lets the taker go on.
+- ``keep_longest``: the replica with the longest uninterrupted run. A partition then
+  restarts nothing that never stopped, and a rebooted device yields to its replacement.
 """
 
 import hashlib
@@ -45,74 +43,82 @@ from node.failover.owners import Tenure
 from node.failover.scene import Own, Scene, Told
 
 SAME = 2.0
-"""Seconds of running time that count as the same: claims are a moment old."""
+"""Seconds by which running times may differ and count as equal; claims lag a little."""
 
 
 class Contender(Struct, frozen=True, kw_only=True):
-    """One of several that run a slot."""
+    """One of several devices that run the same slot."""
 
     device: str
     term: int
     running_for: float
-    """Seconds; 0.0 while it does not run yet."""
+    """In seconds; 0.0 while it is not running yet."""
 
 
 def winner(policy: Rejoin, contenders: Iterable[Contender], original: str) -> Contender:
-    """Return whose copy stays; ``original`` held the slot before it was taken."""
-    found = sorted(contenders, key=lambda each: each.device)
+    """Return the contender whose replica stays; ``original`` is the former owner."""
+    ordered = sorted(contenders, key=lambda contender: contender.device)
     if policy == "keep_original":
-        for each in found:
-            if each.device == original:
-                return each
-    by_term = max(found, key=lambda each: (each.term, _lot(each.device)))
+        for contender in ordered:
+            if contender.device == original:
+                return contender
+    by_term = max(
+        ordered, key=lambda contender: (contender.term, _device_hash(contender.device))
+    )
     if policy != "keep_longest":
         return by_term
-    longest = max(each.running_for for each in found)
-    close = [each for each in found if each.running_for >= longest - SAME]
-    return max(close, key=lambda each: (each.term, _lot(each.device)))
+    longest = max(contender.running_for for contender in ordered)
+    tied = [
+        contender for contender in ordered if contender.running_for >= longest - SAME
+    ]
+    return max(
+        tied, key=lambda contender: (contender.term, _device_hash(contender.device))
+    )
 
 
 def drawn(contenders: Iterable[Contender]) -> Contender:
-    """Return whose copy stays when both go by the rule and disagree.
+    """Pick a winner by hash, for devices that apply the policy and still disagree.
 
-    A disk that is an old one has forgotten whom the slot was taken from.
+    That happens when a restored disk has lost the slot's original owner.
     """
-    return max(contenders, key=lambda each: _lot(each.device))
+    return max(contenders, key=lambda each: _device_hash(each.device))
 
 
-def _lot(device: str) -> bytes:
+def _device_hash(device: str) -> bytes:
     return hashlib.sha256(device.encode()).digest()
 
 
 RACE = 10.0
-"""Seconds after our tenure began in which another may turn out to have taken the slot
-as well: claims get lost, and the hub gives away what a revoked device had."""
+"""Seconds after a takeover in which another device may turn out to have taken the slot
+too. Claims can be lost, and the hub reassigns a revoked device's slots."""
 INSIST = 3
-"""How often a term is raised in one quarrel before a lot decides it."""
+"""Term raises in one conflict before a hash decides it."""
 GIVE_IN = 2 * INSIST
-"""How often it is raised before we give in: the other may not yield to us."""
+"""Term raises before this device yields, in case the other is not allowed to."""
 ENOUGH = 4 * INSIST
-"""How often it is raised against one who may not have the slot: every time is a write,
-and a liar would have us write for ever."""
+"""Term raises against an unproven claim.
+
+Each is a disk write, and a lying device could otherwise cause them for ever.
+"""
 HEARD = frozenset({"alive", "suspect", "leaving"})
 Claims = Mapping[Slot, tuple[Claim, ...]]
 
 
-def collect(scene: Scene) -> Claims:
-    """Return what the site's devices claim, by slot, in the order of devices."""
-    found: dict[Slot, list[Claim]] = {}
-    for device, rumours in sorted(scene.view.rumours.items()):
-        if device not in scene.view.peers:
+def collect(snapshot: Scene) -> Claims:
+    """Return the peers' claims by slot, sorted by device."""
+    by_slot: dict[Slot, list[Claim]] = {}
+    for device, entries in sorted(snapshot.view.rumours.items()):
+        if device not in snapshot.view.peers:
             continue
-        for key, body in sorted(rumours.items()):
+        for key, body in sorted(entries.items()):
             claim = claims.decode(device, key, body)
-            if claim is not None and claim.slot in scene.movable:
-                found.setdefault(claim.slot, []).append(claim)
-    return {slot: tuple(each) for slot, each in found.items()}
+            if claim is not None and claim.slot in snapshot.movable:
+                by_slot.setdefault(claim.slot, []).append(claim)
+    return {slot: tuple(each) for slot, each in by_slot.items()}
 
 
 class Contest(Struct, kw_only=True):
-    """One look at the claims; changes the tenure and says what it changed."""
+    """Applies the current claims to the slot ownership, and reports the changes."""
 
     me: str
     tenure: Tenure
@@ -120,28 +126,28 @@ class Contest(Struct, kw_only=True):
     claimed: Claims
     now: float
     leased: frozenset[Slot] = frozenset()
-    """``strict`` slots whose lease we hold."""
+    """The ``strict`` slots whose lease this device holds."""
 
     def settle(self) -> list[Told]:
-        """Take the word of claims that count; return what happened."""
-        told: list[Told] = []
-        for slot, found in sorted(self.claimed.items()):
+        """Apply the valid claims; return the resulting events."""
+        events: list[Told] = []
+        for slot, slot_claims in sorted(self.claimed.items()):
             holding = [
                 each
-                for each in found
+                for each in slot_claims
                 if each.is_holding and self.tenure.is_near(slot, each.term)
             ]
             if self.tenure.holder(slot) == self.me:
-                told += self._defend(slot, holding)
+                events += self._defend(slot, holding)
             else:
-                told += self._follow(slot, holding)
-        return told
+                events += self._follow(slot, holding)
+        return events
 
     def _follow(self, slot: Slot, holding: list[Claim]) -> list[Told]:
-        """Believe the highest claim to a slot that is not ours."""
+        """Accept the highest claim to a slot that another device owns."""
         owner = self.tenure.holder(slot)
         better = [each for each in holding if each.term > self.tenure.term(slot)]
-        if not better and self._is_astray(slot, owner):
+        if not better and self._is_owner_stale(slot, owner):
             better = self._next_term(slot, holding)
         if not better or self._is_held_by(owner, holding, better):
             return []
@@ -149,46 +155,52 @@ class Contest(Struct, kw_only=True):
         self.tenure.learn(slot, best.device, best.term)
         if owner in {"", best.device}:
             return []
-        text = f"{self._name(best.device)} has it in term {best.term}"
+        text = f"now owned by {self._name(best.device)} in term {best.term}"
         return [Told(kind="moved", subject=slot, text=text)]
 
-    def _is_astray(self, slot: Slot, owner: str) -> bool:
-        """Return whether a ``strict`` slot is not where we believe it is.
+    def _is_owner_stale(self, slot: Slot, owner: str) -> bool:
+        """Return whether the recorded owner of a ``strict`` slot is out of date.
 
-        Its owner took it without the lease and gave way to whom we did not hear of, or
-        to one whose term is lower. It has been heard for long enough to say otherwise,
-        and no plan is about to make it start.
+        That owner took the slot without the lease, then yielded to a device whose claim
+        was missed or has a lower term. It has been reachable long enough to claim the
+        slot, and no plan is about to assign it.
         """
         peer = self.scene.view.peers.get(owner)
         if self.scene.movable[slot].workload.failover != "strict" or peer is None:
             return False
         is_silent = all(each.device != owner for each in self.claimed[slot])
-        is_here = peer.state == "alive" and self.now - peer.since >= RACE
+        is_reachable = peer.state == "alive" and self.now - peer.since >= RACE
         is_planned = self.scene.planned.get(slot, ("", 0))[0] == owner
-        return is_silent and is_here and not is_planned
+        return is_silent and is_reachable and not is_planned
 
     def _next_term(self, slot: Slot, holding: list[Claim]) -> list[Claim]:
-        """Return the claim of the device that is heard to hold a slot, if it is one.
+        """Return the only reachable claim to a slot, if there is exactly one.
 
-        In the term it would have, had it taken it from the one we believed in.
+        It gets the term it would have if it had taken over from the recorded owner.
         """
-        heard = [each for each in holding if self._is_heard(each.device)]
+        reachable = [each for each in holding if self._is_reachable(each.device)]
         term = self.tenure.term(slot) + 1
-        return [replace(each, term=term) for each in heard] if len(heard) == 1 else []
+        return (
+            [replace(each, term=term) for each in reachable]
+            if len(reachable) == 1
+            else []
+        )
 
     def _is_held_by(
         self, owner: str, holding: list[Claim], better: list[Claim]
     ) -> bool:
-        """Return whether we hear the owner say that the slot is its own."""
+        """Return whether the owner is reachable and claims the slot itself."""
         if any(each.device == owner for each in better):
             return False
-        if self._is_going(owner):
+        if self._is_handing_over(owner):
             return False
-        return self._is_heard(owner) and any(each.device == owner for each in holding)
+        return self._is_reachable(owner) and any(
+            each.device == owner for each in holding
+        )
 
     def _defend(self, slot: Slot, holding: list[Claim]) -> list[Told]:
-        """Decide between our own copy and others'."""
-        rivals = [each for each in holding if self._is_heard(each.device)]
+        """Resolve a conflict between this device's replica and others."""
+        rivals = [each for each in holding if self._is_reachable(each.device)]
         if not rivals:
             return []
         if slot in self.leased:
@@ -202,7 +214,7 @@ class Contest(Struct, kw_only=True):
             term=self.tenure.term(slot),
             running_for=self._own(slot).running_for,
         )
-        stays = self._stays(slot, mine, rivals, movable)
+        stays = self._surviving_device(slot, mine, rivals, movable)
         other = next((each for each in rivals if each.device == stays), None)
         if other is None:
             return self._keep(slot, rivals)
@@ -211,14 +223,14 @@ class Contest(Struct, kw_only=True):
         return self._yield(slot, other, movable.workload.rejoin)
 
     def _keep(self, slot: Slot, rivals: list[Claim]) -> list[Told]:
-        """Insist on a slot, or give in to whoever cannot let go of it."""
+        """Keep a slot, or yield to a device that is not allowed to give it up."""
         if self.tenure.insisted(slot, self.now) >= GIVE_IN:
-            given = self._yield(slot, max(rivals, key=_by_term), "it may not yield")
-            if given:
-                return given
+            events = self._yield(slot, max(rivals, key=_by_term), "it cannot yield")
+            if events:
+                return events
         return self._raise(slot, rivals)
 
-    def _stays(
+    def _surviving_device(
         self, slot: Slot, mine: Contender, rivals: Iterable[Claim], movable: Movable
     ) -> str:
         if self.scene.is_leaving or self.scene.is_stuck(self.me, slot):
@@ -239,9 +251,9 @@ class Contest(Struct, kw_only=True):
         return winner(policy, (mine, *others), original).device
 
     def _outbid(self, slot: Slot, rivals: list[Claim]) -> list[Told]:
-        """Insist on a slot against who may not have it, so often and no more."""
-        is_enough = self.tenure.insisted(slot, self.now) >= ENOUGH
-        return [] if is_enough else self._raise(slot, rivals)
+        """Raise the term against an unproven claim, a limited number of times."""
+        is_exhausted = self.tenure.insisted(slot, self.now) >= ENOUGH
+        return [] if is_exhausted else self._raise(slot, rivals)
 
     def _raise(self, slot: Slot, rivals: list[Claim]) -> list[Told]:
         highest = max(each.term for each in rivals)
@@ -250,14 +262,14 @@ class Contest(Struct, kw_only=True):
         self.tenure.raise_term(slot, highest + 1)
         self.tenure.insist(slot, self.now)
         names = ", ".join(self._name(each.device) for each in rivals)
-        text = f"stays here in term {highest + 1}: {names} ran it as well"
+        text = f"kept here in term {highest + 1}; {names} was also running it"
         return [Told(kind="kept", subject=slot, text=text)]
 
     def _yield(self, slot: Slot, claim: Claim, why: str) -> list[Told]:
         if claim.term <= self.tenure.term(slot) or not self._may_yield(slot, claim):
             return []
         self.tenure.learn(slot, claim.device, claim.term)
-        text = f"{self._name(claim.device)} keeps it in term {claim.term} ({why})"
+        text = f"yielded to {self._name(claim.device)} in term {claim.term} ({why})"
         return [Told(kind="yielded", subject=slot, text=text)]
 
     def _may_yield(self, slot: Slot, claim: Claim) -> bool:
@@ -266,7 +278,7 @@ class Contest(Struct, kw_only=True):
         )
 
     def _is_unproved(self, slot: Slot, claim: Claim) -> bool:
-        """Return whether a healthy copy is no reason to end ours that runs."""
+        """Return whether a healthy claim is no reason to stop the local replica."""
         if not self._own(slot).is_running or not claim.is_healthy:
             return False
         if self.scene.is_stuck(self.me, slot):
@@ -279,18 +291,18 @@ class Contest(Struct, kw_only=True):
         return not (self.scene.is_leaving or is_rival or was_lost)
 
     def _note_race(self, slot: Slot, rivals: Iterable[Claim]) -> None:
-        """Remember who took a slot when we did."""
+        """Record the devices that took a slot at the same time as this one."""
         since = self.tenure.since.get(slot, float("-inf"))
         term = self.tenure.term(slot)
-        is_given = term == 1 or slot in self.tenure.raised  # by the hub, by ourselves
+        is_given = term == 1 or slot in self.tenure.raised  # not won by takeover
         if self.now > since + RACE or is_given:
             return
         racing = {each.device for each in rivals if each.term >= term}
         if racing:
             self.tenure.rivals.setdefault(slot, set()).update(racing)
 
-    def _is_going(self, owner: str) -> bool:
-        """Return whether the owner wants to be relieved of what it holds."""
+    def _is_handing_over(self, owner: str) -> bool:
+        """Return whether the owner is leaving or drained."""
         peer = self.scene.view.peers.get(owner)
         is_leaving = peer is not None and peer.state == "leaving"
         return is_leaving or is_drained(self.scene, owner)
@@ -298,7 +310,7 @@ class Contest(Struct, kw_only=True):
     def _own(self, slot: Slot) -> Own:
         return self.scene.own.get(slot, Own())
 
-    def _is_heard(self, device: str) -> bool:
+    def _is_reachable(self, device: str) -> bool:
         peer = self.scene.view.peers.get(device)
         return peer is not None and peer.state in HEARD
 
@@ -306,37 +318,37 @@ class Contest(Struct, kw_only=True):
         return name_of(self.scene.view.peers.get(device), device)
 
 
-def hear_versions(tenure: Tenure, claimed: Claims) -> None:
-    """Remember what the holders of slots say: their revisions, and which jobs ended."""
-    for slot, found in claimed.items():
-        holder = tenure.holder(slot)
-        for each in found:
-            if each.device == holder and each.is_holding and each.version:
-                tenure.versions[slot] = each.version
-                if each.ended:
-                    tenure.ended[slot] = each.ended
+def hear_versions(ownership: Tenure, claimed: Claims) -> None:
+    """Record the revisions and finished job runs that the slots' owners claim."""
+    for slot, slot_claims in claimed.items():
+        holder = ownership.holder(slot)
+        for claim in slot_claims:
+            if claim.device == holder and claim.is_holding and claim.version:
+                ownership.versions[slot] = claim.version
+                if claim.ended:
+                    ownership.ended[slot] = claim.ended
 
 
-def is_held(scene: Scene, claimed: Claims, slot: Slot, besides: str) -> bool:
-    """Return whether another device than ``besides`` is heard to hold a slot."""
-    peers = scene.view.peers
+def is_held(snapshot: Scene, claimed: Claims, slot: Slot, besides: str) -> bool:
+    """Return whether a reachable device other than ``besides`` claims a slot."""
+    peers = snapshot.view.peers
     return any(
         each.is_holding
         and each.device != besides
         and peers[each.device].state in {"alive", "suspect"}
-        and not is_drained(scene, each.device)
+        and not is_drained(snapshot, each.device)
         for each in claimed.get(slot, ())
     )
 
 
-def is_drained(scene: Scene, device: str) -> bool:
-    """Return whether an operator wants a device to hand over what it holds."""
-    node = scene.nodes.get(device)
+def is_drained(snapshot: Scene, device: str) -> bool:
+    """Return whether an operator has drained a device."""
+    node = snapshot.nodes.get(device)
     return node is not None and node.scheduling == "drained"
 
 
 def name_of(peer: Peer | None, device: str) -> str:
-    """Return the name people know a device by."""
+    """Return a peer's name, or its device id if the peer is unknown."""
     return peer.name if peer else device
 
 

@@ -1,7 +1,7 @@
-"""Failover's hands: feeds `failover`, writes what it learned, does what it says.
+"""The failover I/O loop: feeds the state machine, saves its state and acts on it.
 
-Order of every turn: look at the mesh and at what runs here, decide, write, and only
-then act: who holds what is on disk before a container starts or a grant leaves.
+Each iteration reads the mesh and the local containers, decides, writes, and only then
+acts. Slot ownership is on disk before a container starts or a lease grant is sent.
 """
 
 import asyncio
@@ -42,34 +42,34 @@ from node.rollout.permit import Mail as Letter
 from node.rollout.permits import Switches
 
 Inspect = Callable[[str], Awaitable[tuple[str, Path]]]
-"""Container → its full ID and the file that names its first process."""
+"""Container → its full ID and its PID file."""
 LOOK_EVERY = 5.0
-"""Seconds between looks when nothing happens: ranks and standbys drift slowly."""
+"""Seconds between iterations when nothing happens; ranks and standbys change slowly."""
 AGAIN_AFTER = 1.0
-"""Seconds until a disk or a folder that refused is tried again."""
+"""Seconds before a failed write is retried."""
 MAIL_MAX = 256
-"""Messages kept while a disk refuses, the newest: neighbours ask again."""
+"""Latest messages kept while the disk is failing; neighbours resend the rest."""
 RENEWED_BY = 0.2
-"""Seconds a deadline must move for the guard to be told again."""
+"""Seconds by which a lease deadline must move before the guard's file is rewritten."""
 
 
 class Mesh(Speech, Protocol):
-    """What of `netmesh.mesh` is used here."""
+    """The part of `netmesh.mesh` that the failover loop uses."""
 
     @property
     def view(self) -> View:
-        """Return the newest picture of the site."""
+        """Return the latest membership view of the site."""
 
     def set_roster(self, roster: Roster) -> None:
-        """Say who belongs to the site."""
+        """Set the devices that belong to the site."""
 
     def leave(self) -> None:
-        """Tell everybody that we go."""
+        """Announce to all peers that this device is leaving."""
 
 
 @dataclass(slots=True, kw_only=True)
 class Site:
-    """This device's part in its site; ``clock`` is CLOCK_BOOTTIME."""
+    """Runs failover for this device; ``clock`` is CLOCK_BOOTTIME."""
 
     agent: Agent
     mesh: Mesh
@@ -78,45 +78,45 @@ class Site:
     port: int
     clock: Callable[[], float]
     bell: Callable[[], None]
-    """Rung when what should run here has changed."""
+    """Called when the replicas that should run here have changed."""
     told: Callable[[], None]
-    """Rung when the hub should hear how the neighbours are."""
+    """Called when the hub should get a new report about the neighbours."""
     learned: Callable[[], None]
-    """Rung when people beside this device, not the hub, should see who holds what."""
+    """Called when slot owners changed, to refresh the local status only."""
     woken: asyncio.Event
-    """Set when documents, containers or neighbours may want another turn."""
+    """Set when documents, containers or neighbours may need another iteration."""
     expects_work: Callable[[], None] = lambda: None
-    """Called while one is suspected whose work we may have to start."""
+    """Called while a peer whose replicas this device may take over is suspected."""
     relay_every: float = EVERY
-    """Seconds between reports that only pass on signs of life."""
+    """Seconds between reports that only forward neighbours' heartbeats."""
     is_leaving: bool = False
     outcome: Outcome = field(default_factory=Outcome)
     papers: Papers = field(init=False)
     failover: Failover = field(init=False)
     switching: Switching = field(init=False)
-    _letters: deque[Letter] = field(default_factory=lambda: deque(maxlen=MAIL_MAX))
-    _relay: Relay = field(init=False)
+    _permit_inbox: deque[Letter] = field(default_factory=lambda: deque(maxlen=MAIL_MAX))
+    _forwarder: Relay = field(init=False)
     _detours: Detours = field(init=False)
-    _notice: trouble.Notice = field(init=False)
+    _fault_announcer: trouble.Notice = field(init=False)
     _unsent: list[Mail] = field(default_factory=list)
-    """Answers and requests that wait for the next turn."""
+    """Lease replies and requests that wait for the next iteration."""
     _inbox: deque[tuple[str, bytes]] = field(
         default_factory=lambda: deque(maxlen=MAIL_MAX)
     )
     _roster: Roster = field(default_factory=Roster)
-    _announced: Announced = field(default_factory=Announced)
-    _losses: Losses = field(default_factory=Losses)
-    _turn_at: float = 0.0
+    _announcer: Announced = field(default_factory=Announced)
+    _peer_events: Losses = field(default_factory=Losses)
+    _step_at: float = 0.0
     _sleep: asyncio.Timeout | None = None
     _owners: dict[Slot, Owner] = field(default_factory=dict)
     _guarded: dict[Slot, tuple[Path, str, float]] = field(default_factory=dict)
-    """Slot → pidfile, container, deadline the guard was told last."""
+    """Slot → the PID file, container and deadline last written for the guard."""
 
     def __post_init__(self) -> None:
-        """Take up what disk and memory kept."""
+        """Restore the saved owners, promises and leases."""
         now = self.clock()
         self.papers = Papers(ledger=self.agent.ledger, port=self.port)
-        saved = self._read()
+        saved = self._load_state()
         voter = Voter(
             me=self.agent.device.identity.device,
             longest=saved.longest,
@@ -135,122 +135,122 @@ class Site:
             mesh=self.mesh,
             switches=Switches(me=voter.me, name=name, started_at=now),
         )
-        self._relay = Relay(me=voter.me, every=self.relay_every)
+        self._forwarder = Relay(me=voter.me, every=self.relay_every)
         self._detours = Detours(every=self.relay_every)
-        self._notice = trouble.Notice(self.mesh.announce, self.mesh.withdraw)
+        self._fault_announcer = trouble.Notice(self.mesh.announce, self.mesh.withdraw)
         if not self._restore_promises():
             voter.abstain(now)
         self._restore_leases()
 
     async def work(self) -> None:
-        """Take turns until cancelled; between them, only look after leases."""
+        """Run until cancelled; between full iterations, only maintain the leases."""
         while True:
             self.woken.clear()
-            self._turn_at = self.turn()
-            while not self.woken.is_set() and self.clock() < self._turn_at:
+            self._step_at = self.turn()
+            while not self.woken.is_set() and self.clock() < self._step_at:
                 with suppress(TimeoutError):
                     async with asyncio.timeout(None) as self._sleep:
-                        self._sleep_on()
+                        self._reschedule_sleep()
                         await self.woken.wait()
                 if not self.woken.is_set() and not self.correspond():
                     break
 
-    def _sleep_on(self) -> None:
-        """Sleep until a turn is due, or a lease: an answer puts that off."""
+    def _reschedule_sleep(self) -> None:
+        """Sleep until the next iteration or lease deadline, which replies postpone."""
         if self._sleep is not None and not self._sleep.expired():
-            left = min(self._turn_at, self.renew_at()) - self.clock()
+            remaining = min(self._step_at, self.renew_at()) - self.clock()
             now = asyncio.get_running_loop().time()
-            with suppress(RuntimeError):  # nobody sleeps any more: we are ending
-                self._sleep.reschedule(now + max(0.0, left))
+            with suppress(RuntimeError):  # no longer sleeping: shutting down
+                self._sleep.reschedule(now + max(0.0, remaining))
 
     def renew_at(self) -> float:
-        """Return when a lease is due, or a request for one."""
-        found = self.failover.leasing.deadline(self.clock())
-        return float("inf") if found is None else found
+        """Return when a lease or a lease request next needs attention."""
+        deadline = self.failover.leasing.deadline(self.clock())
+        return float("inf") if deadline is None else deadline
 
-    def take_mail(self, mail: Iterable[tuple[str, bytes]]) -> None:
-        """Take neighbours' messages; what they change is for the next turn."""
-        self._inbox.extend(mail)
+    def take_mail(self, messages: Iterable[tuple[str, bytes]]) -> None:
+        """Handle neighbours' messages; the next iteration acts on any changes."""
+        self._inbox.extend(messages)
         if not self.correspond():
             self.woken.set()
-        self._sleep_on()
+        self._reschedule_sleep()
 
     def correspond(self) -> bool:
-        """Answer voters and renew leases; return whether no turn is needed for more.
+        """Answer lease requests and renew; return False if a full step is needed.
 
-        A quiet site wakes up for little else, and a turn looks at every slot.
+        A quiet site wakes for little else, and a full step examines every slot.
         """
         now, leasing = self.clock(), self.failover.leasing
-        self._unsent += [*self._read_mail(now), *leasing.renew(now)]
+        self._unsent += [*self._process_inbox(now), *leasing.renew(now)]
         held = leasing.held(now)
         is_same = held.keys() == self.outcome.leases.keys()
         is_same &= leasing.notes(now) == self.outcome.notes
-        if self._letters or leasing.is_contested or not is_same:
+        if self._permit_inbox or leasing.is_contested or not is_same:
             return False
         if self._unsent:
-            if not self._remember():
+            if not self._save_state():
                 return False
             self._send(self._unsent)
             self._unsent.clear()
         if held == self.outcome.leases:
             return True
         self.outcome = replace(self.outcome, leases=held)
-        return self._has_renewed()
+        return self._update_guard()
 
     def turn(self) -> float:
-        """Look, decide, write, act; return when to take the next one at the latest."""
+        """Read, decide, write and act; return when the next iteration is due."""
         now = self.clock()
-        self._meet()
-        mail = [*self._unsent, *self._read_mail(now)]
+        self._update_roster()
+        outgoing = [*self._unsent, *self._process_inbox(now)]
         self._unsent.clear()
         view = self.mesh.view
-        answers = self._losses.answers(self.outcome.places, self.agent.here, now)
-        if news := (*self._losses.changes(view), *answers):
-            self._tell(news)
+        recovered = self._peer_events.answers(self.outcome.places, self.agent.here, now)
+        if events := (*self._peer_events.changes(view), *recovered):
+            self._emit(events)
             self.told()
-        self._notice.tell(self.agent.facts.trouble)
-        if self._relay.is_due(view, now) or self._detours.is_news(view, now):
+        self._fault_announcer.tell(self.agent.facts.trouble)
+        if self._forwarder.is_due(view, now) or self._detours.is_news(view, now):
             self.told()
-        known = self.failover.tenure.copy()
+        before = self.failover.tenure.copy()
         for slot in self.agent.given_up:
             self.failover.give_up(Slot(slot))
-        outcome = companies.step(self.failover, self._scene(view), now)
-        if not self._remember():
-            # What was decided and never done must not come back, terms higher, when
-            # the disk has room: somebody else has done it by then.
-            self.failover.tenure = known
+        outcome = companies.step(self.failover, self._build_input(view), now)
+        if not self._save_state():
+            # Discard the decision: by the time the disk has space, another device will
+            # have acted, and it must not return with a higher term.
+            self.failover.tenure = before
             return now + AGAIN_AFTER
         self.outcome = outcome
         holders = map(self.failover.tenure.holder, outcome.standby)
         if takeover_order.is_near(holders, view):
             self.expects_work()
         self.agent.given_up.clear()
-        self._tell(outcome.told)
-        self._losses.await_answers(outcome.told, now)
+        self._emit(outcome.told)
+        self._peer_events.await_answers(outcome.told, now)
         if self.failover.tenure.owners != self._owners:
             self._owners = dict(self.failover.tenure.owners)
             self.learned()
-        word = self._word()
-        if word != self.agent.site:
-            self._say(word)
+        decision = self._site_decision()
+        if decision != self.agent.site:
+            self._apply_to_agent(decision)
             self.told()
-        self._send([*mail, *outcome.messages])
+        self._send([*outgoing, *outcome.messages])
         self._announce(view, outcome)
-        letters = [*self._letters]
-        self._letters.clear()
-        switch_at = self._switch(letters, view)
-        if not self._has_renewed():
+        permit_messages_in = [*self._permit_inbox]
+        self._permit_inbox.clear()
+        permits_at = self._step_permits(permit_messages_in, view)
+        if not self._update_guard():
             return now + AGAIN_AFTER
-        times = (outcome.wake_at, switch_at, now + LOOK_EVERY)
+        times = (outcome.wake_at, permits_at, now + LOOK_EVERY)
         return min(each for each in times if each is not None)
 
     async def admit(
         self, slot: Slot, container: str, inspect: Inspect, note: str = ""
     ) -> None:
-        """Let a container start; a ``strict`` one only under lease and guard.
+        """Admit a container start; a ``strict`` one needs the lease and the guard.
 
-        ``note`` says which attempt of a job that is: it has to be with a majority of
-        the voters first. Raises `RuntimeFailure` when it may not start.
+        ``note`` identifies a job's attempt, which a quorum of voters must record first.
+        Raises `RuntimeFailure` if the container may not start.
         """
         if not self.is_strict(slot):
             return
@@ -258,23 +258,25 @@ class Site:
         self.leases.ensure(self.clock())
         identity, pidfile = await inspect(container)
         if not await soon(self.clock, lambda: self.leases.is_guarded(self.clock())):
-            raise RuntimeFailure(f"cannot start {slot}: no guard is at work here")
-        held = self._lease_of(slot)  # it may have ended while we waited
+            raise RuntimeFailure(f"cannot start {slot}: the lease guard is not running")
+        held = self._lease_of(slot)  # it may have expired meanwhile
         self.leases.write(slot, held.kill_at, pidfile, identity)
         self._guarded[slot] = (pidfile, identity, held.kill_at)
         written_at = self.clock()
         if not await soon(self.clock, lambda: self.leases.has_seen(written_at)):
-            raise RuntimeFailure(f"cannot start {slot}: the guard does not look at it")
+            raise RuntimeFailure(
+                f"cannot start {slot}: the guard has not seen its lease"
+            )
         leasing = self.failover.leasing
         if note:
             self.write_down(slot, note)
             if not await soon(self.clock, lambda: leasing.has_written(slot, note)):
-                problem = f"cannot start {slot}: too few voters wrote that down"
-                raise RuntimeFailure(f"{problem}; do all run this release?")
-        self._lease_of(slot)  # once more: the guard may have taken its time
+                problem = f"cannot start {slot}: too few voters recorded the attempt"
+                raise RuntimeFailure(f"{problem}; do all of them run this release?")
+        self._lease_of(slot)  # again: the guard may have been slow
 
     def write_down(self, slot: Slot, note: str) -> None:
-        """Have the voters write down what begins, or has ended, under a lease."""
+        """Ask the voters to record that a job started or ended under a lease."""
         self.failover.leasing.write(slot, note)
         self.woken.set()
 
@@ -286,15 +288,15 @@ class Site:
     def _lease_of(self, slot: Slot) -> Lease:
         held = self.failover.leasing.held(self.clock()).get(slot)
         if held is None:
-            raise RuntimeFailure(f"cannot start {slot}: its lease is over")
+            raise RuntimeFailure(f"cannot start {slot}: its lease has expired")
         return held
 
     def neighbours(self) -> tuple[Neighbour, ...]:
-        """Return how this device sees the others, for its report."""
+        """Return the state of the neighbours, for this device's report."""
         return self._detours.note(site_view.neighbours(self.mesh.view))
 
     def shown(self) -> dict[str, Any]:
-        """Return what people ask a device about its site, when no hub can be asked."""
+        """Return the site's peers and slots for ``edge-node status``."""
         view, now = self.mesh.view, self.clock()
         names = {each.device: each.name for each in view.peers.values()}
         names[self.failover.me] = self.agent.device.name
@@ -308,13 +310,13 @@ class Site:
         }
 
     def leave(self) -> None:
-        """Hand over what can be handed over, and say goodbye."""
+        """Start handing over movable replicas, and announce the departure."""
         self.is_leaving = True
         self.mesh.leave()
         self.woken.set()
 
-    def _word(self) -> SiteWord:
-        """Return what the device has to know of the last turn."""
+    def _site_decision(self) -> SiteWord:
+        """Return the last iteration's result in the form that the agent needs."""
         outcome, me = self.outcome, self.failover.me
         owners = self.failover.tenure.owners.items()
         settled = Settled(
@@ -337,122 +339,124 @@ class Site:
             notes={str(slot): each for slot, each in outcome.notes.items()},
         )
 
-    def _say(self, word: SiteWord) -> None:
-        """Have the device decide by what the site says now."""
-        self.agent.site = word
+    def _apply_to_agent(self, decision: SiteWord) -> None:
+        """Pass the site's decision to the agent, and trigger reconciliation."""
+        self.agent.site = decision
         self.agent.decide()
         self.bell()
 
     @property
     def has_handed_over(self) -> bool:
-        """Return whether nothing that could move runs here any more."""
+        """Return whether no movable replica runs here any more."""
         if not self.is_leaving or self.outcome.places:
             return False
         known = self.failover.tenure.owners
-        return not any(self._own(slot).is_running for slot in known)
+        return not any(self._local_replica(slot).is_running for slot in known)
 
-    def _scene(self, view: View) -> Scene:
-        agent, papers = self.agent, self.papers
-        offered, standing = agent.offered(), agent.standing()
-        owned = papers.lasting(self.failover.tenure.owners)
-        movable = papers.movable({*papers.planned, *offered, *owned})
-        own = {self.failover.me: agent.facts.trouble}
+    def _build_input(self, view: View) -> Scene:
+        agent, config = self.agent, self.papers
+        offered, status = agent.offered(), agent.standing()
+        owned = config.lasting(self.failover.tenure.owners)
+        movable = config.movable({*config.planned, *offered, *owned})
+        own_fault = {self.failover.me: agent.facts.trouble}
         return Scene(
             view=view,
             movable=movable,
-            nodes=trouble.noted(papers.nodes, view, own),
-            listed=papers.listed,
-            planned=papers.planned,
-            versions=papers.versions,
-            has_plan=papers.has_plan,
+            nodes=trouble.noted(config.nodes, view, own_fault),
+            listed=config.listed,
+            planned=config.planned,
+            versions=config.versions,
+            has_plan=config.has_plan,
             offered={slot: term for slot, term in offered.items() if slot in movable},
-            own={slot: self._own(slot) for slot in movable},
-            voters=agent.ledger.voters.get(standing.site),
-            can_take=standing.is_ready
-            and not standing.is_revoked
-            and standing.scheduling == "active",
-            is_leaving=self.is_leaving or standing.scheduling == "drained",
+            own={slot: self._local_replica(slot) for slot in movable},
+            voters=agent.ledger.voters.get(status.site),
+            can_take=status.is_ready
+            and not status.is_revoked
+            and status.scheduling == "active",
+            is_leaving=self.is_leaving or status.scheduling == "drained",
         )
 
-    def _own(self, slot: Slot) -> Own:
-        here, now = self.agent.here, self.clock()
-        alive = [e for e in here.containers if e.slot == slot and e.is_running]
-        starts = (started_at(each.pid) for each in alive)
+    def _local_replica(self, slot: Slot) -> Own:
+        local, now = self.agent.here, self.clock()
+        running = [e for e in local.containers if e.slot == slot and e.is_running]
+        starts = (started_at(each.pid) for each in running)
         since = min((each for each in starts if each is not None), default=None)
         return Own(
-            is_running=bool(alive) or slot in here.busy,
-            is_healthy=here.serves(slot) > 0,
+            is_running=bool(running) or slot in local.busy,
+            is_healthy=local.serves(slot) > 0,
             running_for=max(0.0, now - since) if since is not None else 0.0,
             is_prepared=self.agent.is_prepared(slot),
             version=self.agent.version(slot),
-            ended=here.ended(slot),
+            ended=local.ended(slot),
         )
 
-    def _meet(self) -> None:
-        """Tell the mesh who belongs here, when that changed."""
+    def _update_roster(self) -> None:
+        """Give the mesh the site's roster if it has changed."""
         self.papers.read()
         roster = self.papers.roster
         if roster is not self._roster and roster != self._roster:
             self.mesh.set_roster(roster)
         self._roster = roster
 
-    def _tell(self, told: Iterable[Told]) -> None:
-        for each in told:
-            self.agent.tell(each.kind, each.subject, each.text, **each.parts)
+    def _emit(self, events: Iterable[Told]) -> None:
+        for event in events:
+            self.agent.tell(event.kind, event.subject, event.text, **event.parts)
 
-    def _read_mail(self, now: float) -> list[Mail]:
-        answers: list[Mail] = []
+    def _process_inbox(self, now: float) -> list[Mail]:
+        replies: list[Mail] = []
         while self._inbox:
             device, body = self._inbox.popleft()
             if (message := lease.decode(body)) is not None:
-                answers += self.failover.receive(device, message, now)
-            elif (letter := permit_messages.decode_message(body)) is not None:
-                self._letters.append((device, letter))
-        return answers
+                replies += self.failover.receive(device, message, now)
+            elif (permit_message := permit_messages.decode_message(body)) is not None:
+                self._permit_inbox.append((device, permit_message))
+        return replies
 
-    def _send(self, mail: Iterable[Mail]) -> None:
-        for device, message in mail:
+    def _send(self, messages: Iterable[Mail]) -> None:
+        for device, message in messages:
             self.mesh.tell(device, lease.encode(message))
 
     def _announce(self, view: View, outcome: Outcome) -> None:
-        """Say what we hold when it changes, and anew to whoever came back."""
-        for slot, body in self._announced.news(view, outcome.claims).items():
+        """Gossip this device's claims when they change or a peer comes back."""
+        for slot, body in self._announcer.news(view, outcome.claims).items():
             if body == WITHDRAWN:
                 self.mesh.withdraw(slot)
             else:
                 self.mesh.announce(slot, body)
 
-    def _switch(self, letters: list[Letter], view: View) -> float | None:
-        """Ask the neighbours for what we want to stop; return when to come back."""
+    def _step_permits(self, messages: list[Letter], view: View) -> float | None:
+        """Request update permits from the neighbours; return when to step again."""
         owners = {s: each.device for s, each in self.failover.tenure.owners.items()}
-        seen = Seen(view=view, papers=self.papers, owners=owners)
-        turned = self.switching.turn(seen, letters, self.clock())
-        word = replace(self.agent.site, permits=turned.permits)
-        if turned.permits - self.agent.site.permits:
-            self._say(word)
+        inputs = Seen(view=view, papers=self.papers, owners=owners)
+        result = self.switching.turn(inputs, messages, self.clock())
+        decision = replace(self.agent.site, permits=result.permits)
+        if result.permits - self.agent.site.permits:
+            self._apply_to_agent(decision)
         else:
-            self.agent.site = word
-        if turned.is_news:
+            self.agent.site = decision
+        if result.is_news:
             self.told()
-        return turned.wake_at
+        return result.wake_at
 
-    def _has_renewed(self) -> bool:
-        """Return whether the guard knows of the leases that are held now."""
+    def _update_guard(self) -> bool:
+        """Write the current leases for the guard; return whether that succeeded."""
         try:
-            self._renew(self.outcome)
+            self._write_guard_files(self.outcome)
         except StoreError as error:
-            # What the guard was told before still holds: it ends the copy in time.
+            # The guard's earlier deadline still applies, so it kills the replica in
+            # time.
             self.agent.tell("failed", "leases", str(error))
             return False
         return True
 
-    def _renew(self, outcome: Outcome) -> None:
-        """Tell the guard of renewed leases; what is gone is guarded no more."""
+    def _write_guard_files(self, outcome: Outcome) -> None:
+        """Update the guard's files for renewed leases, and remove finished ones."""
         for slot, (pidfile, container, deadline) in sorted(self._guarded.items()):
             held = outcome.leases.get(slot)
             if held is None:
-                if self._own(slot).is_running:
-                    # The machine may have slept past its end, and the guard sleeps on.
+                if self._local_replica(slot).is_running:
+                    # After a suspend the lease may have expired while the guard still
+                    # sleeps.
                     self.leases.has_seen(self.clock())
                 elif slot not in outcome.places:
                     self.leases.remove(slot)
@@ -464,18 +468,18 @@ class Site:
         if self._guarded:
             self.leases.ensure(self.clock())
 
-    def _read(self) -> Saved:
+    def _load_state(self) -> Saved:
         try:
             return self.memory.read()
         except (StoreError, WireError) as error:
-            # Terms come back with the plan and the neighbours' claims.
+            # The site plan and the neighbours' claims will restore the terms.
             self.agent.tell("damaged", MEMORY, str(error))
             return Saved()
 
-    def _remember(self) -> bool:
-        """Write what was learned and promised; return whether it is safe.
+    def _save_state(self) -> bool:
+        """Save the owners and promises; return whether that succeeded.
 
-        If not, nothing may be done or said that counts on it.
+        If it failed, nothing that depends on them may be done or sent.
         """
         try:
             self.memory.write(self.failover.saved)
@@ -486,24 +490,24 @@ class Site:
         return True
 
     def _restore_promises(self) -> bool:
-        """Return whether this is the same boot, with all promises known."""
-        kept = self.memory.promises()
-        if kept is None:
+        """Restore this boot's promises; return False if they are unknown."""
+        promises = self.memory.promises()
+        if promises is None:
             return False
-        self.failover.voter.promises.update(kept)
+        self.failover.voter.promises.update(promises)
         return True
 
     def _restore_leases(self) -> None:
-        """Take up leases whose containers run on, as the guard was told of them."""
-        found: list[Lease] = []
+        """Restore the leases of running containers from the guard's files."""
+        restored: list[Lease] = []
         lengths: dict[Slot, float] = {}
-        for slot, each in self.leases.read_all().items():
+        for slot, guarded in self.leases.read_all().items():
             movable = self.papers.one(slot)
             owner = self.failover.tenure.owners.get(slot)
             if movable is None or owner is None or owner.device != self.failover.me:
                 continue
-            until = each.deadline + lease.MARGIN
-            found.append(Lease(slot=slot, term=owner.term, until=until))
+            until = guarded.deadline + lease.MARGIN
+            restored.append(Lease(slot=slot, term=owner.term, until=until))
             lengths[slot] = movable.workload.lease
-            self._guarded[slot] = (each.pidfile, each.container, each.deadline)
-        self.failover.leasing.restore(found, lengths)
+            self._guarded[slot] = (guarded.pidfile, guarded.container, guarded.deadline)
+        self.failover.leasing.restore(restored, lengths)

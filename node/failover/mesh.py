@@ -1,6 +1,6 @@
-"""The site's part of the daemon: mesh, guard and failover, wired to the rest of it.
+"""Wires the mesh, the lease guard and failover into the device's daemon.
 
-Threads meet here. The mesh calls from its own; what it says is handed to the loop.
+The mesh runs in its own thread; its callbacks are handed over to the event loop here.
 """
 
 import asyncio
@@ -30,16 +30,16 @@ from node.uplink.link import Link
 from node.uplink.neighbours.exchange import Exchange
 
 REPORTS_PER_RELAY = 40
-"""On a metered uplink signs of life of others may cost so many times a report."""
+"""On a metered uplink, heartbeat-forwarding reports allowed per regular report."""
 PASSED_ON = "passed-on"
-"""A rumour of those who reach the broker by a neighbour: nobody goes through them."""
+"""Gossip key of devices that reach the broker by proxy, and so cannot be proxies."""
 OUTBOX_MAX = 64
-"""Datagrams that may wait for the broker: about what one device sends in 5 s."""
+"""Datagrams that may queue for the broker: about what one device sends in 5 s."""
 
 
 @dataclass(slots=True, kw_only=True)
 class Neighbourhood:
-    """Everything that knows of neighbours."""
+    """Owns the mesh, the failover loop and the document exchange with neighbours."""
 
     agent: Agent
     runtime: PodmanRuntime
@@ -48,29 +48,29 @@ class Neighbourhood:
     told: asyncio.Event
     learned: asyncio.Event
     learn: Callable[[bytes], None]
-    """Takes in documents, whoever brought them."""
+    """Accepts a bundle of documents from any source."""
     mesh: Mesh = field(init=False)
-    """Made at once, as the link to the broker talks with it; it listens from `open`."""
+    """Created at once, because the broker link uses it; it listens after `open`."""
     site: Site = field(init=False)
     exchange: Exchange = field(init=False)
-    """Passes on what the hub said, and asks for it while the hub is away."""
+    """Shares the hub's documents with neighbours while the hub is unreachable."""
     _loop: asyncio.AbstractEventLoop = field(init=False)
-    _is_passed_on: bool = False
+    _is_proxied: bool = False
     _changed: asyncio.Event = field(default_factory=asyncio.Event)
-    """Set when the mesh sees the site differently."""
+    """Set when the mesh's view of the site changes."""
     _outbox: asyncio.Queue[tuple[str, bytes]] = field(
         default_factory=lambda: asyncio.Queue(OUTBOX_MAX)
     )
 
     def __post_init__(self) -> None:
-        """Begin without any neighbour, hub or broker."""
-        self.mesh = self._mesh()
+        """Create the mesh, with no neighbours and no link to hub or broker."""
+        self.mesh = self._create_mesh()
         self.tell_links(is_connected=False, is_passed_on=False)
 
     def open(self) -> None:
-        """Begin to listen, and take the first decision before anything else starts.
+        """Start listening, and make the first failover decision before anything runs.
 
-        Raises `ConfigError` when the mesh's port is taken.
+        Raises `ConfigError` if the mesh's port is in use.
         """
         self._loop = asyncio.get_running_loop()
         try:
@@ -97,7 +97,7 @@ class Neighbourhood:
         self.exchange = Exchange(
             agent=self.agent,
             mesh=self.mesh,
-            rng=Random(),  # noqa: S311 - chooses whom to ask
+            rng=Random(),  # noqa: S311 - only picks a peer
             clock=boot_time,
             later=self._loop.call_later,
             learn=self.learn,
@@ -106,69 +106,73 @@ class Neighbourhood:
         self.told.set()
 
     def close(self) -> None:
-        """End the mesh's thread; what runs here runs on, and stays ours meanwhile."""
+        """Stop the mesh thread; local replicas keep running and keep their owner."""
         if not self.site.is_leaving:
             self.mesh.restart()
         self.mesh.stop()
 
     async def run(self, link: Link) -> None:
-        """Take turns, and pass on by the broker, until cancelled."""
+        """Run failover, discovery and forwarding via the broker until cancelled."""
         async with asyncio.TaskGroup() as group:
             group.create_task(self.site.work())
-            group.create_task(self._pass_on(link))
-            group.create_task(self._peers().run())
+            group.create_task(self._drain_outbox(link))
+            group.create_task(self._peer_discovery().run())
 
     def leave(self) -> None:
-        """Hand over what can be handed over."""
-        self.agent.tell("leaving", self.agent.device.name, "hands over what may move")
+        """Start handing over the movable replicas."""
+        self.agent.tell("leaving", self.agent.device.name, "handing over its replicas")
         self.site.leave()
         self.told.set()
 
     def shown(self) -> dict[str, Any]:
-        """Return what ``edge-node status`` shows of the site."""
+        """Return the site information that ``edge-node status`` shows."""
         return self.site.shown()
 
     def holder(self, slot: str) -> str:
-        """Return the device that has a slot, "" if nobody: whose word on it counts."""
-        settled = self.site.failover.tenure.owners.get(Slot(slot))
+        """Return the id of the device that owns a slot, or "" if none does."""
+        owner = self.site.failover.tenure.owners.get(Slot(slot))
         planned, _ = self.site.papers.planned.get(Slot(slot), ("", 0))
-        return settled.device if settled else planned
+        return owner.device if owner else planned
 
     def ways(self) -> tuple[Address, ...]:
-        """Return neighbours that reach the broker, where they pass others on to it."""
+        """Return the hub proxy addresses of neighbours that reach the broker."""
         view = self.mesh.view
-        known = (
+        addresses = (
             (each.address[0], each.address[1] + 1)
             for device, each in view.peers.items()
             if each.has_hub and each.state == "alive" and each.address
             if PASSED_ON not in view.rumours.get(device, {})
         )
-        return tuple(known) or find.remembered(self.agent.device.store.folder)
+        return tuple(addresses) or find.remembered(self.agent.device.store.folder)
 
     def write_down(self, slot: Slot, note: str) -> None:
-        """Have the voters write down how a ``strict`` job is."""
+        """Ask the voters to record the state of a ``strict`` job."""
         self.site.write_down(slot, note)
 
     async def admit(self, slot: Slot, container: str, note: str) -> None:
-        """Let a container start; raise `RuntimeFailure` when it may not."""
+        """Admit a container start; raise `RuntimeFailure` if it may not start."""
         await self.site.admit(slot, container, self.runtime.identify, note)
 
-    def _mesh(self) -> Mesh:
+    def _create_mesh(self) -> Mesh:
         identity = self.agent.device.identity
-        ears = Ears(
-            on_change=lambda: self._call(self._look_around),
-            on_mail=lambda mail: self._call(self._hear, mail),
-            send_by_broker=lambda who, data: self._call(self._publish, who, data),
-            on_error=lambda text: self._call(self.agent.tell, "failed", "mesh", text),
+        callbacks = Ears(
+            on_change=lambda: self._call_in_loop(self._on_view_change),
+            on_mail=lambda messages: self._call_in_loop(self._dispatch, messages),
+            send_by_broker=lambda peer, data: self._call_in_loop(
+                self._publish, peer, data
+            ),
+            on_error=lambda text: self._call_in_loop(
+                self.agent.tell, "failed", "mesh", text
+            ),
         )
         return Mesh(
             device=identity.device,
             cipher=PairCipher(identity.mesh, identity.sign),
-            ears=ears,
+            ears=callbacks,
             address=("", self.settings.mesh_port),
         )
 
-    def _peers(self) -> Peers:
+    def _peer_discovery(self) -> Peers:
         return Peers(
             fleet=self.agent.ledger.fleet,
             device=self.agent.device.identity.device,
@@ -179,33 +183,35 @@ class Neighbourhood:
             schedule=Schedule(rng=Random()),  # noqa: S311 - spreads load
         )
 
-    def _call(self, what: Callable[..., object], *arguments: object) -> None:
-        with suppress(RuntimeError):  # the loop is closed: we are ending
-            self._loop.call_soon_threadsafe(what, *arguments)
+    def _call_in_loop(
+        self, callback: Callable[..., object], *arguments: object
+    ) -> None:
+        with suppress(RuntimeError):  # the loop is closed: shutting down
+            self._loop.call_soon_threadsafe(callback, *arguments)
 
-    def _look_around(self) -> None:
-        """Have everybody look who depends on how neighbours are."""
+    def _on_view_change(self) -> None:
+        """Wake everything that depends on the state of the neighbours."""
         self.site.woken.set()
         self.bell.traffic.set()
         self._changed.set()
 
-    def _hear(self, mail: Mail) -> None:
-        """Give neighbours' messages to whom they are for."""
-        if rest := tuple(each for each in mail if not self.exchange.take(*each)):
+    def _dispatch(self, messages: Mail) -> None:
+        """Route neighbours' messages to the document exchange or to failover."""
+        if rest := tuple(each for each in messages if not self.exchange.take(*each)):
             self.site.take_mail(rest)
 
     def tell_links(self, *, is_connected: bool, is_passed_on: bool) -> None:
-        """Hear whether the broker can be reached, and the hub with it."""
+        """Record whether the broker, and so the hub, is reachable, and how."""
         self.mesh.set_links(hub=is_connected, broker=is_connected)
-        if is_passed_on != self._is_passed_on:
-            self._is_passed_on = is_passed_on
+        if is_passed_on != self._is_proxied:
+            self._is_proxied = is_passed_on
             if is_passed_on:
                 self.mesh.announce(PASSED_ON, b"1")
             else:
                 self.mesh.withdraw(PASSED_ON)
 
     def _publish(self, device: str, datagram: bytes) -> None:
-        """Leave a datagram at the broker; what it cannot take in time is lost."""
+        """Queue a datagram to send via the broker; drop it if the queue is full."""
         ledger = self.agent.ledger
         member = ledger.members.get(device)
         if member is None or self._outbox.full():
@@ -214,6 +220,6 @@ class Neighbourhood:
         topic = topics.mesh(FleetName(ledger.fleet), to, me)
         self._outbox.put_nowait((topic, datagram))
 
-    async def _pass_on(self, link: Link) -> None:
+    async def _drain_outbox(self, link: Link) -> None:
         while True:
             await link.pass_on(*await self._outbox.get())

@@ -1,6 +1,6 @@
-"""Hands of `node.rollout.permits`: what it sees, and what it says over the mesh.
+"""Mesh I/O for update permits (`node.rollout.permits`): inputs, gossip and messages.
 
-Whatever is granted counts as down for the neighbours from then on, before it is done.
+Neighbours count a replica as down as soon as its permit is granted, before it stops.
 """
 
 from collections.abc import Mapping
@@ -20,20 +20,20 @@ PREPARING = "waiting for its image and secrets"
 
 
 class Speech(Protocol):
-    """What of `netmesh.mesh` is used here."""
+    """The part of `netmesh.mesh` that sends gossip and direct messages."""
 
     def announce(self, key: str, body: bytes) -> None:
-        """Tell everybody, and keep telling newcomers."""
+        """Gossip an entry to all peers, including those that join later."""
 
     def withdraw(self, key: str) -> None:
-        """End what was announced."""
+        """Remove a gossip entry."""
 
     def tell(self, device: str, body: bytes) -> None:
-        """Send one message, best effort."""
+        """Send one message to a peer, best effort."""
 
 
 class Seen(Struct, frozen=True, kw_only=True):
-    """What the site knows at the moment of a turn."""
+    """The state of the site at one step of the permit exchange."""
 
     view: View
     papers: Papers
@@ -41,17 +41,17 @@ class Seen(Struct, frozen=True, kw_only=True):
 
 
 class Turned(Struct, frozen=True, kw_only=True):
-    """What came of a turn."""
+    """The result of one step of the permit exchange."""
 
     permits: frozenset[tuple[str, int]]
-    """Copies that may be stopped now, each with the version that replaces it."""
+    """The slots whose replica may stop now, each with the revision that replaces it."""
     is_news: bool = False
-    """Whether what we wait for is something else now."""
+    """Whether the reasons for waiting have changed."""
     wake_at: float | None = None
 
 
 class Switching(Struct, kw_only=True):
-    """This device's wishes to stop copies, prepared before anybody is asked."""
+    """Asks neighbours for permits to stop replicas, once replacements are ready."""
 
     agent: Agent
     mesh: Speech
@@ -59,58 +59,58 @@ class Switching(Struct, kw_only=True):
 
     @property
     def waits(self) -> dict[Slot, str]:
-        """Return what each copy that would be stopped waits for."""
+        """Return what each replica that is due for an update is waiting for."""
         agent = self.agent
         return {
-            Slot(slot): self._why(Slot(slot), each.version)
+            Slot(slot): self._wait_reason(Slot(slot), each.version)
             for slot, each in agent.switches.items()
             if slot in agent.places and agent.places[slot].version != each.version
         }
 
-    def _why(self, slot: Slot, version: int) -> str:
+    def _wait_reason(self, slot: Slot, version: int) -> str:
         if not self.agent.is_ready(slot, version):
             return PREPARING
         return self.switches.outcome.waits.get(slot, ASKING)
 
-    def turn(self, seen: Seen, letters: list[Mail], now: float) -> Turned:
-        """Ask the neighbours for what we want to stop, and answer them."""
-        before, waited = self.switches.outcome, self.waits
+    def turn(self, inputs: Seen, messages: list[Mail], now: float) -> Turned:
+        """Request this device's permits, and answer the neighbours' requests."""
+        before, previous_waits = self.switches.outcome, self.waits
         ready = {
             Slot(slot): each.version
             for slot, each in self.agent.switches.items()
             if self.agent.is_ready(slot, each.version)
         }
         self.switches.want(ready)
-        outcome = self.switches.step(self._around(seen), letters, now)
+        outcome = self.switches.step(self._permit_input(inputs), messages, now)
         for key in sorted(before.intents.keys() - outcome.intents.keys()):
             self.mesh.withdraw(key)
         for key, body in sorted(outcome.intents.items()):
             if before.intents.get(key) != body:
                 self.mesh.announce(key, body)
-        for device, letter in outcome.messages:
-            self.mesh.tell(device, permit_messages.encode_message(letter))
+        for device, message in outcome.messages:
+            self.mesh.tell(device, permit_messages.encode_message(message))
         return Turned(
             permits=frozenset(outcome.granted.items()),
-            is_news=self.waits != waited,
+            is_news=self.waits != previous_waits,
             wake_at=outcome.wake_at,
         )
 
-    def _around(self, seen: Seen) -> Around:
+    def _permit_input(self, inputs: Seen) -> Around:
         deployments = self.agent.ledger.deployments
         places = self.agent.places
         return Around(
-            copies={Slot(slot): self._copy(slot, seen) for slot in places},
-            roster=seen.papers.roster,
-            view=seen.view,
-            owners=seen.owners,
+            copies={Slot(slot): self._replica_info(slot, inputs) for slot in places},
+            roster=inputs.papers.roster,
+            view=inputs.view,
+            owners=inputs.owners,
             rollouts={name: each.rollout for name, each in deployments.items()},
         )
 
-    def _copy(self, slot: str, seen: Seen) -> Copy:
+    def _replica_info(self, slot: str, inputs: Seen) -> Copy:
         place = self.agent.places[slot]
         return Copy(
             deployment=place.deployment,
             version=place.version,
             serves=self.agent.here.serves(slot),
-            can_move=seen.papers.one(slot) is not None,
+            can_move=inputs.papers.one(slot) is not None,
         )

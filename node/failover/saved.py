@@ -1,7 +1,7 @@
-"""What failover must not forget: terms over reboots, promises over restarts.
+"""Persists failover state: terms across reboots, and promises across daemon restarts.
 
-Owners and terms are on disk. Promises are on a tmpfs: after a reboot they are gone, and
-the voter abstains.
+Owners and terms are on disk. Promises are on a tmpfs, so after a reboot they are gone
+and the voter abstains.
 """
 
 from collections.abc import Mapping
@@ -22,56 +22,56 @@ PROMISES_MAX = 1024 * 1024  # bytes
 
 
 class Memory:
-    """Two small files; what did not change is not written again."""
+    """Reads and writes the two failover state files, skipping unchanged writes."""
 
     def __init__(self, disk: Path, run: Path) -> None:
-        """Keep terms in ``disk``, promises in ``run``."""
+        """Store terms in the folder ``disk``, and promises in the folder ``run``."""
         self._disk = disk
         self._run = run
         self._saved = b""
         self._promises: Mapping[str, Promise] = {}
 
     def read(self) -> Saved:
-        """Return what was saved, nothing before the first time.
+        """Return the saved state, or an empty one if there is none yet.
 
-        Raises `StoreError` or `WireError` when the file is damaged.
+        Raises `StoreError` or `WireError` if the file is damaged.
         """
         content = self._load()
         return owners.decode(content) if content else Saved()
 
     def write(self, saved: Saved) -> None:
-        """Save it durably; raise `StoreError` when the disk refuses."""
+        """Save the state durably; raise `StoreError` if the write fails."""
         content = owners.encode(saved)
         if content != self._saved:
             self._store(content)
             self._saved = content
 
     def promises(self) -> Mapping[str, Promise] | None:
-        """Return all promises of this boot, None when nobody knows them any more."""
+        """Return all promises made since boot, or None if they are unknown."""
         try:
             content = (self._run / PROMISES).read_bytes()[:PROMISES_MAX]
-            kept = msgspec.json.decode(
+            entries = msgspec.json.decode(
                 content, type=dict[str, tuple[str, int, float, int]]
             )
         except (OSError, msgspec.MsgspecError):
             return None
         return {
             slot: Promise(device=device, term=term, until=until, round=number)
-            for slot, (device, term, until, number) in kept.items()
+            for slot, (device, term, until, number) in entries.items()
         }
 
     def keep(self, promises: Mapping[str, Promise]) -> None:
-        """Keep promises; raise `StoreError` when the folder refuses.
+        """Save the promises; raise `StoreError` if the write fails.
 
-        Nothing is written as long as nothing was promised: a start that finds no file
+        No file is written until there is a promise; a start that finds no file
         abstains.
         """
         if promises == self._promises:
             return
         try:
-            self._keep(promises)
+            self._store_promises(promises)
         except StoreError as error:
-            raise StoreError(f"cannot keep what was promised: {error}") from error
+            raise StoreError(f"cannot save the lease promises: {error}") from error
         self._promises = dict(promises)
 
     def _load(self) -> bytes | None:
@@ -80,7 +80,7 @@ class Memory:
     def _store(self, content: bytes) -> None:
         checksum.write(self._disk / MEMORY, content)
 
-    def _keep(self, promises: Mapping[str, Promise]) -> None:
+    def _store_promises(self, promises: Mapping[str, Promise]) -> None:
         content = msgspec.json.encode(
             {
                 slot: (each.device, each.term, each.until, each.round)

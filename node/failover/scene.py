@@ -1,4 +1,4 @@
-"""What failover is decided from, and what comes of it: plain data."""
+"""Plain data types for the input and outcome of a failover step."""
 
 from collections.abc import Mapping
 
@@ -15,51 +15,51 @@ from node.lease.lease import Lease, LeaseMessage
 
 
 class Own(Struct, frozen=True, kw_only=True):
-    """One slot's container on this device."""
+    """The state of one slot's container on this device."""
 
     is_running: bool = False
-    """Whether a process runs, or a chain that may start one is in flight."""
+    """Whether a process is running, or actions that may start one are in progress."""
     is_healthy: bool = False
     running_for: float = 0.0
-    """Seconds without a break."""
+    """Seconds of uninterrupted running."""
     is_prepared: bool = False
-    """Whether it could start at once: image and secrets are here."""
+    """Whether it could start at once, because its image and secrets are here."""
     version: int = 0
-    """The revision that runs here, or would."""
+    """The revision that runs, or would run, here."""
     ended: int = 0
-    """Of a job: what is over here, as in `edge.model.ReplicaStatus`."""
+    """For a job, its finished runs here, as in `edge.model.ReplicaStatus`."""
 
 
 class Scene(Struct, frozen=True, kw_only=True):
-    """Everything failover looks at, at one moment."""
+    """The input to one failover step."""
 
     view: View
     movable: Mapping[Slot, Movable]
-    """Every slot of this site, or offered to us, that may move."""
+    """Every movable slot of this site or assigned to this device."""
     nodes: Mapping[str, NodeView]
-    """The site's devices as placement sees them, ourselves included, by device id."""
+    """The site's devices, including this one, as placement sees them, by device id."""
     listed: frozenset[str] = frozenset()
-    """Devices that the hub's plan names, not revoked; some may be unknown here."""
+    """The unrevoked devices in the site plan; some may still be unknown here."""
     planned: Mapping[Slot, tuple[str, int]] = field(default_factory=dict)
-    """Who holds each slot by the hub's plan: device, term."""
+    """Each slot's owner and term, according to the site plan."""
     versions: Mapping[Slot, int] = field(default_factory=dict)
-    """The revision of each slot by the same plan."""
+    """Each slot's revision, according to the site plan."""
     has_plan: bool = False
-    """Whether there is one; then what it does not name is no slot of this site."""
+    """Whether there is a site plan; if so, unlisted slots are not of this site."""
     offered: Mapping[Slot, int] = field(default_factory=dict)
-    """Slots the hub assigned to us, with their terms."""
+    """The slots that the hub assigned to this device, with their terms."""
     own: Mapping[Slot, Own] = field(default_factory=dict)
     voters: Voters | None = None
     can_take: bool = True
-    """Whether operators let this device take more: active and approved."""
+    """Whether this device may take over slots: it is active and approved."""
     is_leaving: bool = False
-    """Whether this device hands over what it can before it stops."""
+    """Whether this device is handing over its slots before it stops."""
 
     def is_stuck(self, me: str, slot: Slot) -> bool:
-        """Return whether a slot of ours does not serve, and Podman does not work.
+        """Return whether a local slot is unhealthy while Podman is not working.
 
-        A start that nobody saw the end of may have begun one all the same: a ``strict``
-        replica stays.
+        A ``strict`` replica never counts as stuck: an interrupted start may have
+        launched its container.
         """
         node, movable = self.nodes.get(me), self.movable.get(slot)
         if node is None or movable is None or movable.workload.failover == "strict":
@@ -68,7 +68,7 @@ class Scene(Struct, frozen=True, kw_only=True):
 
 
 class Told(Struct, frozen=True, kw_only=True):
-    """Something for the event log."""
+    """An entry for the device's event log."""
 
     kind: str
     subject: str
@@ -77,29 +77,28 @@ class Told(Struct, frozen=True, kw_only=True):
 
 
 class Outcome(Struct, frozen=True, kw_only=True):
-    """What is ours, what must wait, what to say; nothing here was done yet."""
+    """The result of a failover step, not yet acted on: slots, waits and messages."""
 
     places: Mapping[Slot, int] = field(default_factory=dict)
-    """Slots that are ours, with their terms."""
+    """The slots that this device owns, with their terms."""
     versions: Mapping[Slot, int] = field(default_factory=dict)
-    """The revision each of these, and each standby, had at its holder; ours from before
-    a takeover."""
+    """The revision that each owned or standby slot had on its previous owner."""
     ended: Mapping[Slot, int] = field(default_factory=dict)
-    """Of jobs that are ours: what was over at their last holder."""
+    """For owned jobs, the runs that finished on their previous owner."""
     waits: Mapping[Slot, str] = field(default_factory=dict)
-    """Ours, but not to be started yet, and why."""
+    """Owned slots that may not start yet, with the reason."""
     lapsed: frozenset[Slot] = frozenset()
-    """Ours, and not to run a moment longer: the lease is over."""
+    """Owned slots that must stop at once, because their lease has expired."""
     standby: tuple[Slot, ...] = ()
-    """Held by others; their images should be here in time."""
+    """Other devices' slots whose images should be pulled in advance."""
     homeless: Mapping[Slot, str] = field(default_factory=dict)
-    """Slots without a holder that nobody may take, and why."""
+    """Slots with no owner that no device can take, with the reason."""
     claims: Mapping[Slot, Claim] = field(default_factory=dict)
-    """What should be announced, slot by slot."""
+    """The claims to gossip, by slot."""
     messages: tuple[tuple[str, LeaseMessage], ...] = ()
     leases: Mapping[Slot, Lease] = field(default_factory=dict)
     notes: Mapping[Slot, str] = field(default_factory=dict)
-    """What was begun last under each of these leases."""
+    """The latest note that the voters recorded under each of these leases."""
     told: tuple[Told, ...] = ()
     wake_at: float | None = None
-    """When to step again though nothing happens; leases have times of their own."""
+    """When to step again even if nothing happens; leases have their own deadlines."""

@@ -1,1 +1,1 @@
-"""Open this to change what devices say of their site: to neighbours, hub and people."""
+"""Failover reporting: events, neighbour status for the hub, and Podman faults."""

@@ -1,7 +1,7 @@
-"""A lost neighbour in events: who is gone, who took its work over, how long it took.
+"""Failover events: which neighbour failed, who took over, and how long it took.
 
-All seconds are of one clock, CLOCK_BOOTTIME of the device that took over, and count
-from the last sign of life of the one that is lost.
+All durations use CLOCK_BOOTTIME of the device that took over, and count from the failed
+device's last heartbeat.
 """
 
 from collections.abc import Collection, Iterable
@@ -18,11 +18,11 @@ from node.failover.scene import Scene, Told
 GONE = frozenset({"dead", "leaving"})
 
 
-def taken(scene: Scene, slot: Slot, before: str, term: int, now: float) -> Told:
-    """Return what is told of a takeover; ``before`` is the device that had the slot."""
-    text = f"taken over in term {term}: {_gone(scene, before)}"
+def taken(snapshot: Scene, slot: Slot, before: str, term: int, now: float) -> Told:
+    """Return the event for a takeover; ``before`` is the slot's previous owner."""
+    text = f"taken over in term {term}: {_takeover_cause(snapshot, before)}"
     parts = DeviceParts(term=term)
-    peer = scene.view.peers.get(before)
+    peer = snapshot.view.peers.get(before)
     if peer is not None:
         parts["peer"] = peer.name
         if peer.state in GONE:
@@ -33,75 +33,78 @@ def taken(scene: Scene, slot: Slot, before: str, term: int, now: float) -> Told:
     return Told(kind="takeover", subject=slot, text=text, parts=parts)
 
 
-def _gone(scene: Scene, device: str) -> str:
-    """Return why a slot needs another holder."""
-    peer = scene.view.peers.get(device)
+def _takeover_cause(snapshot: Scene, device: str) -> str:
+    """Return why a slot needs a new owner."""
+    peer = snapshot.view.peers.get(device)
     if peer is None:
         return f"{device} left"
     if peer.state == "alive":
-        is_drained_now = is_drained(scene, device)
+        is_drained_now = is_drained(snapshot, device)
         return f"{peer.name} {'is drained' if is_drained_now else 'does not claim it'}"
     why = f" ({peer.reason})" if peer.reason else ""
     return f"{peer.name} is {peer.state}{why}"
 
 
 def _dead_after(peer: Peer) -> float:
-    """Return how long a dead device had been silent, 0.0 where it was never heard."""
+    """Return how long a peer was silent before it was declared dead; 0.0 if unseen."""
     if peer.state != "dead" or peer.heard_at == NEVER:
         return 0.0
     return round(max(0.01, peer.since - peer.heard_at), 2)
 
 
 class Losses(Struct):
-    """What was told of the neighbours, and what still has to answer again."""
+    """Emits events when peers change state, and when taken-over slots serve again."""
 
     _states: dict[str, str] = field(default_factory=dict)
     _awaited: dict[Slot, tuple[float, DeviceParts]] = field(default_factory=dict)
-    """Slot we took → when its lost device was last heard, and what was told of it."""
+    """Taken-over slot → its old owner's last heartbeat, and the takeover's details."""
 
     def changes(self, view: View) -> list[Told]:
-        """Return how neighbours are that are otherwise than told before."""
-        found: list[Told] = []
+        """Return an event for each peer whose state changed since the last call."""
+        events: list[Told] = []
         for device, peer in sorted(view.peers.items()):
             before = self._states.get(device, "unknown")
-            if peer.state in {"suspect", before}:  # most suspicions pass unseen
+            if peer.state in {
+                "suspect",
+                before,
+            }:  # most suspicions are brief and not worth an event
                 continue
             self._states[device] = peer.state
             parts = DeviceParts()
             if dead_after := _dead_after(peer):
                 parts["dead_after"] = dead_after
-            told = Told(
+            event = Told(
                 kind=peer.state, subject=peer.name, text=peer.reason, parts=parts
             )
-            found.append(told)
-        return found
+            events.append(event)
+        return events
 
-    def await_answers(self, told: Iterable[Told], now: float) -> None:
-        """Remember what was just taken over from a device that died."""
-        for each in told:
-            taken_after = each.parts.get("taken_after", 0.0)
-            if each.kind == "takeover" and taken_after:
-                self._awaited[Slot(each.subject)] = (now - taken_after, each.parts)
+    def await_answers(self, events: Iterable[Told], now: float) -> None:
+        """Remember the slots that were just taken over from a dead device."""
+        for event in events:
+            taken_after = event.parts.get("taken_after", 0.0)
+            if event.kind == "takeover" and taken_after:
+                self._awaited[Slot(event.subject)] = (now - taken_after, event.parts)
 
-    def answers(self, ours: Collection[Slot], here: Here, now: float) -> list[Told]:
-        """Return what answers again, told once; ``ours`` are the slots we have."""
-        found: list[Told] = []
-        for slot, (heard_at, parts) in [*self._awaited.items()]:
-            version = here.serves(slot)
-            if slot in ours and not version:
+    def answers(self, owned: Collection[Slot], local: Here, now: float) -> list[Told]:
+        """Return one event for each taken-over slot that is serving again."""
+        events: list[Told] = []
+        for slot, (last_seen, parts) in [*self._awaited.items()]:
+            version = local.serves(slot)
+            if slot in owned and not version:
                 continue
             del self._awaited[slot]
-            if slot in ours:
-                found.append(_served(slot, version, now - heard_at, parts))
-        return found
+            if slot in owned:
+                events.append(_served_event(slot, version, now - last_seen, parts))
+        return events
 
 
-def _served(slot: Slot, version: int, seconds: float, parts: DeviceParts) -> Told:
-    said: DeviceParts = {
+def _served_event(slot: Slot, version: int, seconds: float, parts: DeviceParts) -> Told:
+    details: DeviceParts = {
         **parts,
         "version": version,
         "cause": f"takeover {slot}",
         "served_after": round(seconds, 2),
     }
-    text = f"answers again, {seconds:.1f} s after the last sign of {parts['peer']}"
-    return Told(kind="served", subject=slot, text=text, parts=said)
+    text = f"serving again, {seconds:.1f} s after {parts['peer']}'s last heartbeat"
+    return Told(kind="served", subject=slot, text=text, parts=details)

@@ -1,8 +1,8 @@
-"""How a device sees its site: for its report to the hub, and for people beside it.
+"""Describes this device's site, for its report to the hub and for its local status.
 
-When a neighbour is cut from the hub, its signs of life travel in others' reports. Two
-devices of a site that reach the hub pass them on, the same two for everybody: a hundred
-reports would say nothing more.
+If a neighbour is cut off from the hub, its heartbeats are forwarded in other devices'
+reports. Every device picks the same two connected devices for that, since more reports
+would add nothing.
 """
 
 from collections.abc import Mapping
@@ -21,13 +21,15 @@ from node.lease.lease import Lease
 
 REASON_MAX = 200  # characters of a neighbour's reason in a report
 TOLD_MAX = 100
-"""Neighbours in a report (`edge.documents.Report`); of more, those that are well and
-reach the hub themselves are left out first."""
+"""Neighbours per report (`edge.documents.Report`).
+
+Beyond that, healthy ones that reach the hub themselves are omitted first.
+"""
 
 
 def neighbours(view: View) -> tuple[Neighbour, ...]:
-    """Return how this device sees the others, for its report."""
-    peers = sorted(view.peers.values(), key=_is_well)[:TOLD_MAX]
+    """Return the state of the neighbours, for this device's report."""
+    peers = sorted(view.peers.values(), key=_is_healthy)[:TOLD_MAX]
     return tuple(
         Neighbour(
             device=each.device,
@@ -43,17 +45,17 @@ def neighbours(view: View) -> tuple[Neighbour, ...]:
 
 
 def _detour(peer: Peer) -> Detour:
-    """Return how a neighbour is reached that does not answer directly."""
-    is_there = peer.state in {"alive", "suspect"}
-    return peer.path if is_there and peer.path != "direct" else ""
+    """Return the indirect route to a neighbour, or "" if it is reached directly."""
+    is_reachable = peer.state in {"alive", "suspect"}
+    return peer.path if is_reachable and peer.path != "direct" else ""
 
 
-def _is_well(peer: Peer) -> bool:
+def _is_healthy(peer: Peer) -> bool:
     return peer.state == "alive" and peer.has_hub
 
 
 def peers(view: View, now: float) -> list[dict[str, Any]]:
-    """Return the other devices of the site, times in seconds before ``now``."""
+    """Return a status row for each peer, with times in seconds before ``now``."""
     return [_peer(each, now) for _, each in sorted(view.peers.items())]
 
 
@@ -64,34 +66,34 @@ def slots(
     view: View,
     now: float,
 ) -> list[dict[str, Any]]:
-    """Return who holds each slot that may move; ``names`` are those of device ids.
+    """Return a status row for each movable slot; ``names`` maps ids to names.
 
-    With the term that the holder says it has. What we remember may be higher: a claim
-    was heard that did not prevail, and the next takeover has to be above that too.
+    The term shown is the one that the owner claims. The recorded term may be higher,
+    after a claim that lost, because the next takeover must exceed that too.
     """
     return [
         {
             "slot": slot,
             "holder": names.get(owner.device, owner.device),
             "mine": slot in outcome.places,
-            "term": _said(view, slot, owner.device) or owner.term,
+            "term": _claimed_term(view, slot, owner.device) or owner.term,
             "waits": outcome.waits.get(slot, ""),
             "homeless": outcome.homeless.get(slot, ""),
-            "lease_left": _left(outcome.leases.get(slot), now),
+            "lease_left": _lease_remaining(outcome.leases.get(slot), now),
         }
         for slot, owner in sorted(owners.items())
     ]
 
 
 def _peer(peer: Peer, now: float) -> dict[str, Any]:
-    heard = None if peer.heard_at == NEVER else round(now - peer.heard_at, 1)
+    last_seen = None if peer.heard_at == NEVER else round(now - peer.heard_at, 1)
     since = None if peer.since == NEVER else round(now - peer.since, 1)
     return {
         "name": peer.name,
         "device": peer.device,
         "state": peer.state,
         "for": since,
-        "heard": heard,
+        "heard": last_seen,
         "path": peer.path,
         "address": peer.address[0] if peer.address else "",
         "has_hub": peer.has_hub,
@@ -99,81 +101,87 @@ def _peer(peer: Peer, now: float) -> dict[str, Any]:
     }
 
 
-def _said(view: View, slot: Slot, device: str) -> int:
-    """Return the term in which a neighbour says that it holds a slot, 0 for none."""
+def _claimed_term(view: View, slot: Slot, device: str) -> int:
+    """Return the term in which a neighbour claims a slot, or 0."""
     claim = claims.decode(device, slot, view.rumours.get(device, {}).get(slot, b""))
     return claim.term if claim else 0
 
 
-def _left(lease: Lease | None, now: float) -> float | None:
+def _lease_remaining(lease: Lease | None, now: float) -> float | None:
     return None if lease is None else round(lease.until - now, 1)
 
 
 RELAYS = 2
 EVERY = 15.0
-"""Seconds between reports for this alone; a sign of life is made every 10 s, and the
-hub believes one for 45 s."""
+"""Seconds between reports sent only to forward heartbeats.
+
+A heartbeat is made every 10 s, and the hub trusts one for 45 s.
+"""
 STEADY = 4
-"""Times as long a way around has to stay the same before it is told."""
+"""Intervals for which an indirect route must stay the same before it is reported."""
 
 
 class Relay(Struct, kw_only=True):
-    """What was passed on last, and when; ``every`` as the uplink allows."""
+    """Decides when to report the heartbeats of neighbours that cannot reach the hub."""
 
     me: str
     every: float = EVERY
-    _passed: Mapping[str, bytes] = field(default_factory=dict)
-    _passed_at: float = float("-inf")
+    _forwarded: Mapping[str, bytes] = field(default_factory=dict)
+    _forwarded_at: float = float("-inf")
 
     def is_due(self, view: View, now: float) -> bool:
-        """Return whether to report now, and take it for done."""
+        """Return whether to report now, and if so record it as done."""
         beats = {
             device: each.beat
             for device, each in view.peers.items()
             if each.beat and not each.has_hub
         }
-        is_early = now < self._passed_at + self.every
-        if beats == self._passed or is_early or not self._is_ours(view):
+        is_early = now < self._forwarded_at + self.every
+        if beats == self._forwarded or is_early or not self._is_forwarder(view):
             return False
-        self._passed, self._passed_at = beats, now
+        self._forwarded, self._forwarded_at = beats, now
         return bool(beats)
 
-    def _is_ours(self, view: View) -> bool:
-        able = [d for d, e in view.peers.items() if e.has_hub and e.state == "alive"]
-        return self.me in sorted([*able, self.me])[:RELAYS]
+    def _is_forwarder(self, view: View) -> bool:
+        connected = [
+            d for d, e in view.peers.items() if e.has_hub and e.state == "alive"
+        ]
+        return self.me in sorted([*connected, self.me])[:RELAYS]
 
 
 class Detours(Struct, kw_only=True):
-    """Who is reached only through others, as told last.
+    """Decides when to report peers that are reachable only through other devices.
 
-    A lossy network changes that all the time: the hub hears of what stays so. And of
-    the end of a suspicion that it was told by chance: most pass before anybody hears.
+    On a lossy network those routes change constantly, so only stable ones are reported.
+    If a report happened to include a suspicion, its end is reported too.
     """
 
     every: float = EVERY
-    _told: Mapping[str, str] = field(default_factory=dict)
-    _seen: Mapping[str, str] = field(default_factory=dict)
+    _reported: Mapping[str, str] = field(default_factory=dict)
+    _current: Mapping[str, str] = field(default_factory=dict)
     _since: float = float("-inf")
     _suspected: frozenset[str] = frozenset()
     _cleared: float = float("-inf")
 
-    def note(self, told: tuple[Neighbour, ...]) -> tuple[Neighbour, ...]:
-        """Remember whom a report suspects, and return what it tells."""
-        self._suspected = frozenset(e.device for e in told if e.state == "suspect")
-        return told
+    def note(self, neighbours: tuple[Neighbour, ...]) -> tuple[Neighbour, ...]:
+        """Remember which neighbours a report lists as suspect; return them all."""
+        self._suspected = frozenset(
+            e.device for e in neighbours if e.state == "suspect"
+        )
+        return neighbours
 
     def is_news(self, view: View, now: float) -> bool:
-        """Return whether to report now, and take it for done."""
+        """Return whether to report now, and if so record it as done."""
         alive = {device for device, each in view.peers.items() if each.state == "alive"}
         if self._suspected & alive and now >= self._cleared + self.every:
             self._suspected, self._cleared = frozenset(), now
             return True
         paths = {device: _detour(each) for device, each in view.peers.items()}
-        seen = {device: path for device, path in paths.items() if path}
-        if seen != self._seen:
-            self._seen, self._since = seen, now
-        is_steady = now >= self._since + STEADY * self.every
-        if seen == self._told or not is_steady:
+        current = {device: path for device, path in paths.items() if path}
+        if current != self._current:
+            self._current, self._since = current, now
+        is_stable = now >= self._since + STEADY * self.every
+        if current == self._reported or not is_stable:
             return False
-        self._told = seen
+        self._reported = current
         return True

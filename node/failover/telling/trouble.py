@@ -1,8 +1,8 @@
-"""Podman does not work here: told to the neighbours, who then choose somebody else.
+"""Gossips that Podman is not working here, so that neighbours choose another standby.
 
-It travels as a rumour. Whoever takes over a lost device's work is judged by it like by
-everything else that placement knows of a device. A neighbour of the first release does
-not read it; then its claim and theirs are settled like any two (`conflicts`).
+The fault is a placement filter for takeovers, like any other fact about a device. A
+neighbour on the first release ignores it; any resulting conflict is resolved as usual
+(`node.failover.conflicts`).
 """
 
 from collections.abc import Callable, Mapping
@@ -15,47 +15,50 @@ from edge.placement import NodeView
 from netmesh.view import View
 
 KEY = "trouble"
-"""Of the rumour; slots have a slash."""
-BODY_MAX = 128  # bytes that a rumour carries
+"""Cannot collide with a slot's key, which contains a slash."""
+BODY_MAX = 128  # bytes in a gossip entry
 
 
-def encode(trouble: str) -> bytes:
-    """Return the body of the rumour: as much of the sentence as it carries."""
-    return line(trouble).encode()[:BODY_MAX]
+def encode(fault: str) -> bytes:
+    """Encode a fault message as a gossip body, truncated to fit."""
+    return line(fault).encode()[:BODY_MAX]
 
 
 def decode(body: bytes) -> str:
-    """Return a neighbour's trouble, fit to be shown; "" for none."""
+    """Return a neighbour's fault message, safe to display; "" for none."""
     return line(body.decode(errors="ignore"))
 
 
 def noted(
     nodes: Mapping[str, NodeView], view: View, own: Mapping[str, str]
 ) -> Mapping[str, NodeView]:
-    """Return the site's devices with the trouble they tell, ours being ``own``."""
-    told = {device: decode(said.get(KEY, b"")) for device, said in view.rumours.items()}
-    troubles = {device: each for device, each in {**told, **own}.items() if each}
-    if not troubles:
+    """Return the site's devices with their faults; ``own`` is this device's."""
+    gossiped = {
+        device: decode(entries.get(KEY, b""))
+        for device, entries in view.rumours.items()
+    }
+    faults = {device: each for device, each in {**gossiped, **own}.items() if each}
+    if not faults:
         return nodes
     return {
-        device: msgspec.structs.replace(node, trouble=troubles.get(device, ""))
+        device: msgspec.structs.replace(node, trouble=faults.get(device, ""))
         for device, node in nodes.items()
     }
 
 
 class Notice(Struct):
-    """What the neighbours were told last of our own."""
+    """Gossips this device's Podman fault whenever it changes."""
 
     announce: Callable[[str, bytes], None]
     withdraw: Callable[[str], None]
-    _told: str = ""
+    _announced: str = ""
 
-    def tell(self, trouble: str) -> None:
-        """Say it when it is another one; "" is that all is well."""
-        if trouble == self._told:
+    def tell(self, fault: str) -> None:
+        """Announce a changed fault; "" withdraws it."""
+        if fault == self._announced:
             return
-        self._told = trouble
-        if trouble:
-            self.announce(KEY, encode(trouble))
+        self._announced = fault
+        if fault:
+            self.announce(KEY, encode(fault))
         else:
             self.withdraw(KEY)

@@ -307,7 +307,7 @@ def test_strict_replica_does_not_start_when_its_lease_ends_meanwhile(
         made_at[0] = 127.0
         return await inspect(container)
 
-    with pytest.raises(RuntimeFailure, match="its lease is over"):
+    with pytest.raises(RuntimeFailure, match="its lease has expired"):
         asyncio.run(site.admit(SLOT, "c1", slow))
     assert not site.leases.read_all()
 
@@ -324,7 +324,7 @@ def test_strict_replica_does_not_start_when_the_guard_is_late(
 
     monkeypatch.setattr(site.leases, "has_seen", late)
     site.leases.folder.mkdir()
-    with pytest.raises(RuntimeFailure, match="its lease is over"):
+    with pytest.raises(RuntimeFailure, match="its lease has expired"):
         asyncio.run(site.admit(SLOT, "c1", inspect))
 
 

@@ -63,7 +63,7 @@ def test_memory_comes_back_from_disk() -> None:
     """Byte for byte, or not at all."""
     saved = Saved(owners={SLOT: Owner(device="d-a", term=1)}, longest=8.0)
     assert owners.decode(owners.encode(saved)) == saved
-    with pytest.raises(WireError, match="cannot read who holds what"):
+    with pytest.raises(WireError, match="cannot read the slot owners"):
         owners.decode(b'{"owners": 3}')
     with pytest.raises(WireError, match="larger than"):
         owners.decode(b" " * (owners.MEMORY_MAX + 1))

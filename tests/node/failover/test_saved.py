@@ -45,7 +45,7 @@ def test_a_folder_that_refuses_is_an_error_of_ours(tmp_path: Path) -> None:
     """And it is tried again: nothing counts as kept that is not."""
     memory = Memory(tmp_path, tmp_path / "gone")
     for _ in range(2):
-        with pytest.raises(StoreError, match="cannot keep what was promised"):
+        with pytest.raises(StoreError, match="cannot save the lease promises"):
             memory.keep({"web/web.1": PROMISE})
 
 
