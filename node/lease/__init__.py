@@ -1,1 +1,1 @@
-"""Open this to change how a `strict` replica runs only once: votes, leases, guard."""
+"""Quorum leases and fencing, so that a `strict` replica never runs twice."""

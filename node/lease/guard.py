@@ -1,10 +1,10 @@
-"""Lease files for the guard, and the guard itself, as the daemon sees them.
+"""Fencing: the daemon's interface to the lease guard and its lease files.
 
-The guard (`guard.sh`) is a process of its own that ends a container at its lease's
-deadline, also while the daemon hangs, is stopped or gone. The daemon writes a lease
-*before* it starts the container, and again with every renewal; it starts none while
-`is_guarded` is false. Everything is on a tmpfs: after a reboot there is neither a lease
-nor a container.
+The guard (`guard.sh`) is a separate process that kills a container at its lease's
+deadline, even if the daemon hangs or has exited. The daemon writes the lease file
+*before* it starts the container, and again at each renewal. It starts no container
+while `is_guarded` is false. The files are on a tmpfs, so a reboot clears leases and
+containers together.
 """
 
 import asyncio
@@ -27,19 +27,19 @@ HEARTBEAT = "guard"
 SUFFIX = ".lease"
 LINE_MAX = 4096  # bytes; a path and an ID
 WITHIN = 3.0
-"""Seconds for the guard to begin, and for voters to answer."""
+"""Seconds for the guard to start, and for voters to answer."""
 FRESH_FOR = 5.0
-"""Seconds a heartbeat counts; the guard writes one at least every 2.5 s."""
+"""In seconds; the guard writes a heartbeat at least every 2.5 s."""
 AHEAD = 0.1
-"""Seconds a heartbeat may be ahead of a `now` that was read a moment ago."""
-# The shell ends at once, so the guard is nobody's child and leaves no zombie.
-# It is nicer than others to itself: a busy processor must not make two copies run.
+"""Seconds by which a heartbeat may be later than a `now` read just before."""
+# The shell exits at once, so the guard is reparented and leaves no zombie. It gets a
+# higher priority, because a busy CPU must not lead to two running copies.
 LAUNCHER = 'nice -n -10 "$@" &'
 PATH = "/usr/sbin:/usr/bin:/sbin:/bin"
 
 
 class GuardedLease(Struct, frozen=True, kw_only=True):
-    """What the guard was told; ``deadline`` is in seconds of CLOCK_BOOTTIME."""
+    """The content of a lease file; ``deadline`` is in seconds of CLOCK_BOOTTIME."""
 
     deadline: float
     pidfile: Path
@@ -47,49 +47,49 @@ class GuardedLease(Struct, frozen=True, kw_only=True):
 
 
 def command(run: Path) -> tuple[str, ...]:
-    """Return the command line of the guard of this run folder."""
+    """Return the command line that starts the guard for this run folder."""
     return ("/bin/sh", str(SCRIPT), str(run / FOLDER))
 
 
 class Leases:
-    """The folder that daemon and guard share.
+    """Manages the guard process and the folder of lease files that it watches.
 
-    Where the guard is a unit of its own, the daemon does not start it.
+    If the guard is its own systemd unit, the daemon does not start it.
     """
 
     def __init__(self, run: Path, *, is_unit: bool = False) -> None:
-        """Write nothing yet; ``run`` is the daemon's run folder, on a tmpfs."""
+        """``run`` is the daemon's run folder, on a tmpfs; nothing is written yet."""
         self.folder = run / FOLDER
         self._is_unit = is_unit
 
     def write(self, slot: Slot, deadline: float, pidfile: Path, container: str) -> None:
-        """Have a slot's container killed at ``deadline``; replaces the lease before.
+        """Have a slot's container killed at ``deadline``, replacing any earlier one.
 
-        Raises `StoreError`: then what was written before still holds.
+        Raises `StoreError`, in which case the earlier deadline still applies.
         """
         line = f"{deadline:.2f} {pidfile} {container}\n"
         files.make_folder(self.folder)
         files.write_volatile(str(self._path(slot)), line.encode())
 
     def remove(self, slot: Slot) -> None:
-        """Guard a slot no more; only after its container is gone."""
+        """Stop guarding a slot; call this only after its container is gone."""
         files.remove(self._path(slot))
 
     def read_all(self) -> Mapping[Slot, GuardedLease]:
-        """Return every lease that can be read: a daemon that starts again asks."""
+        """Return all readable leases, for a daemon that has restarted."""
         paths = sorted(self.folder.glob(f"*{SUFFIX}"))
         read = {_slot(path): _read(path) for path in paths}
         return {slot: lease for slot, lease in read.items() if lease is not None}
 
     def is_guarded(self, now: float) -> bool:
-        """Return whether the guard was at work within the last seconds."""
-        beat = self._heartbeat()
-        return beat is not None and -AHEAD <= now - beat[0] <= FRESH_FOR
+        """Return whether the guard's heartbeat is recent."""
+        heartbeat = self._read_heartbeat()
+        return heartbeat is not None and -AHEAD <= now - heartbeat[0] <= FRESH_FOR
 
     def ensure(self, now: float) -> None:
-        """Start the guard unless it is at work; one that hangs is replaced.
+        """Start the guard if it is not running, and replace one that hangs.
 
-        Raises `StoreError`: the folder cannot be made, or no shell be started.
+        Raises `StoreError` if the folder cannot be created or the shell cannot start.
         """
         files.make_folder(self.folder)
         if self._is_unit or self.is_guarded(now):
@@ -98,29 +98,32 @@ class Leases:
         _start(command(self.folder.parent))
 
     def has_seen(self, since: float) -> bool:
-        """Return whether the guard has looked since then; if not, have it look now."""
-        beat = self._heartbeat()
-        if beat is None or beat[0] > since:
-            return beat is not None
-        # A guard of its own unit is hidden from us, so its pid cannot be checked. This
-        # signal does nothing to whoever does not wait for it.
-        if beat[1] > 1:
+        """Return whether the guard has checked since then; if not, wake it."""
+        heartbeat = self._read_heartbeat()
+        if heartbeat is None or heartbeat[0] > since:
+            return heartbeat is not None
+        # A guard in its own unit is hidden from us, so its PID cannot be verified.
+        # SIGCONT is harmless to any other process.
+        if heartbeat[1] > 1:
             with suppress(OSError, OverflowError):
-                os.kill(beat[1], signal.SIGCONT)
+                os.kill(heartbeat[1], signal.SIGCONT)
         return False
 
     def _kill(self) -> None:
-        """Kill a guard that writes no more; its pid may be another process's by now."""
-        beat = self._heartbeat()
-        if beat is None:
+        """Kill a hung guard, checking first that its PID has not been reused."""
+        heartbeat = self._read_heartbeat()
+        if heartbeat is None:
             return
         try:
-            descriptor = os.pidfd_open(beat[1])
+            descriptor = os.pidfd_open(heartbeat[1])
         except (OSError, OverflowError, ValueError):
             return
         try:
-            words = Path(f"/proc/{beat[1]}/cmdline").read_bytes().split(b"\0")
-            if os.fsencode(self.folder) in words and os.fsencode(SCRIPT) in words:
+            arguments = Path(f"/proc/{heartbeat[1]}/cmdline").read_bytes().split(b"\0")
+            if (
+                os.fsencode(self.folder) in arguments
+                and os.fsencode(SCRIPT) in arguments
+            ):
                 signal.pidfd_send_signal(descriptor, signal.SIGKILL)
         except OSError:
             return
@@ -130,12 +133,12 @@ class Leases:
     def _path(self, slot: Slot) -> Path:
         return self.folder / f"{slot.replace('/', ':')}{SUFFIX}"
 
-    def _heartbeat(self) -> tuple[float, int] | None:
-        """Return when the guard last looked, and its pid."""
+    def _read_heartbeat(self) -> tuple[float, int] | None:
+        """Return the time of the guard's last check, and its PID."""
         try:
-            said = files.glance(f"{self.folder}/{HEARTBEAT}")
-            # The guard writes over it: behind the line may be the end of a longer one.
-            seconds, pid = said.partition("\n")[0].split()
+            content = files.glance(f"{self.folder}/{HEARTBEAT}")
+            # The guard overwrites in place, so the rest of a longer line may follow.
+            seconds, pid = content.partition("\n")[0].split()
             return float(seconds), int(pid)
         except ValueError:
             return None
@@ -156,10 +159,10 @@ def _read(path: Path) -> GuardedLease | None:
         return None
 
 
-def _start(words: Sequence[str]) -> None:
+def _start(argv: Sequence[str]) -> None:
     try:
         started = subprocess.Popen(
-            ("/bin/sh", "-c", LAUNCHER, "sh", *words),
+            ("/bin/sh", "-c", LAUNCHER, "sh", *argv),
             stdin=subprocess.DEVNULL,
             stdout=subprocess.DEVNULL,
             stderr=subprocess.DEVNULL,
@@ -172,11 +175,11 @@ def _start(words: Sequence[str]) -> None:
     started.wait()
 
 
-async def soon(clock: Callable[[], float], is_so: Callable[[], bool]) -> bool:
-    """Return whether something is true that others have to do, given a moment."""
-    until = clock() + WITHIN
-    while not is_so():
-        if clock() >= until:
+async def soon(clock: Callable[[], float], condition: Callable[[], bool]) -> bool:
+    """Poll a condition for up to `WAIT_TIMEOUT`; return whether it became true."""
+    deadline = clock() + WITHIN
+    while not condition():
+        if clock() >= deadline:
             return False
         await asyncio.sleep(0.02)
     return True

@@ -1,38 +1,36 @@
 #!/bin/sh
-# The guard of this device's leases: ends a `strict` container whose lease was not
-# renewed in time, whatever became of the daemon. `guard.sh FOLDER`, e.g. <run>/leases.
+# The lease guard (fencing): kills a `strict` container whose lease was not renewed in
+# time, even if the daemon is gone. Usage: `guard.sh FOLDER`, e.g. <run>/leases.
 #
 # FOLDER/*.lease   one line each: DEADLINE PIDFILE CONTAINER. The deadline is in seconds
-#                  since boot with two decimals, by the clock that also counts sleep: the
-#                  first field of /proc/uptime. Replaced by rename, so never seen by half.
-# FOLDER/guard     written here in every round: seconds since boot, own pid.
+#                  since boot with two decimals, counting suspend: the first field of
+#                  /proc/uptime. Files are replaced by rename, so reads are atomic.
+# FOLDER/guard     the guard's heartbeat, written every round: seconds since boot, PID.
 #
-# From its deadline on, the container of a lease is killed whenever it is seen, so one
-# that is started under a stale lease dies too. A line that cannot be read but names a
-# container counts as over: nobody can tell that it is not. One without a container
-# guards nothing.
+# After its deadline a container is killed whenever it is seen, so one that starts under
+# a stale lease dies too. A line with an unreadable deadline counts as expired, to be
+# safe. A line without a container is ignored.
 #
-# Whom to kill is never taken from a number alone: the process must be in the control
-# group that Podman names after the container. If the pid file leads nowhere, every
-# process of the device is asked.
+# A PID alone is never trusted: the process must be in the cgroup that Podman names
+# after the container. If the PID file is no help, all processes are searched.
 #
-# It sleeps as long as the leases that it knows allow. Who wrote a new one sends SIGCONT,
-# until the heartbeat shows that it was seen, and starts the container only then.
+# The guard sleeps as long as the known leases allow. After writing a new lease, the
+# daemon sends SIGCONT until the heartbeat shows it was seen, then starts the container.
 #
-# Beside `sleep` everything is built into the shell: one short process every few seconds
-# is all it costs. It ends when its folder is gone, or another guard is at work there.
+# Everything but `sleep` is a shell built-in, so it costs one short process every few
+# seconds. It exits when its folder is gone or another guard is running there.
 
 folder=$1
-calm=250   # hundredths of a second between looks, unless somebody calls
-alert=50   # … while one is over: what is started under it lives no longer than this
-fresh=500  # a heartbeat this old is nobody's
-search=4   # rounds between two searches through all processes
+calm=250   # hundredths of a second between checks, unless woken by SIGCONT
+alert=50   # the same while a lease is expired: its container lives at most this long
+fresh=500  # age at which another guard's heartbeat is stale
+search=4   # rounds between searches through all processes
 
 trap '' HUP INT
 trap : CONT
 cd "$folder" || exit 1
 
-# Sets $hundredths of the seconds in $1, or fails: 12.34, as /proc/uptime writes them.
+# Converts seconds in $1 (12.34, as in /proc/uptime) to $hundredths, or fails.
 count() {
     case $1 in
     *[!0-9.]* | *.*.* | .* | *. | ????????????????*) return 1 ;;
@@ -57,7 +55,7 @@ belongs() {
     return 1
 }
 
-# Ends container $2, whose first process is in the file $1.
+# Kills container $2, whose PID file is $1.
 strike() {
     pid=
     [ -r "$1" ] && read -r pid <"$1"
@@ -71,7 +69,7 @@ strike() {
     done
 }
 
-# Whether another guard is alive here.
+# Whether another guard is running in this folder.
 taken() {
     beat= other=
     [ -r guard ] && read -r beat other <guard
@@ -87,7 +85,7 @@ while [ -d "$folder" ]; do
     count "$uptime" || exit 1
     now=$hundredths
     taken && exit 0
-    # Not truncated first: whoever reads meanwhile sees the line before or this one.
+    # Not truncated first, so a concurrent reader sees the old line or the new one.
     echo "$uptime $$" 1<>guard || exit 1
     pause=$calm
     for lease in *.lease; do
@@ -115,6 +113,6 @@ while [ -d "$folder" ]; do
     *) seconds=${pause%??}.${pause#?} ;;
     esac
     sleep "$seconds" &
-    # Unlike `sleep` itself, this ends when a signal comes; then nobody needs the sleep.
+    # Unlike `sleep`, `wait` returns on a signal; the sleep is then no longer needed.
     wait $! || kill $! 2>/dev/null
 done

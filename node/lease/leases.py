@@ -1,7 +1,8 @@
-"""All leases of one device: its own vote, and a holder for each ``strict`` slot.
+"""Manages one device's leases: its own vote, and a holder for each ``strict`` slot.
 
-The vote of this device is asked without a message. A slot's promises are given back
-only when its container has stopped, or when a round of a slot that does not run failed.
+The device's own vote is asked directly, without a message. A slot's promises are
+released only after its container has stopped, or when a round fails for a slot that is
+not running.
 """
 
 from collections.abc import Iterable, Mapping
@@ -25,7 +26,7 @@ Mail = tuple[str, LeaseMessage]
 
 
 class Want(Struct, frozen=True, kw_only=True):
-    """A ``strict`` slot that is ours: in which term, for how long at a time."""
+    """A ``strict`` slot that this device owns: its term and its lease duration."""
 
     term: int
     lease: float
@@ -33,17 +34,17 @@ class Want(Struct, frozen=True, kw_only=True):
 
 
 class Leasing(Struct, kw_only=True):
-    """The strict side of failover; whatever it returns is to be sent."""
+    """Runs the lease protocol for a device; the caller sends the returned messages."""
 
     me: str
     voter: Voter
     holders: dict[Slot, Holder] = field(default_factory=dict)
     _wanted: Mapping[Slot, Want] = field(default_factory=dict)
     _changed_at: float = float("-inf")
-    """When we heard of a change of the voters, or read of one at our start."""
+    """When this device learned of a new voter list, or read one at start-up."""
 
     def take_up(self, document: Voters | None, now: float) -> bool:
-        """Count by the newest voters; return whether they are new to us."""
+        """Adopt a voter list if it is newer; return whether it was."""
         if document is None or document.version <= self.voter.version:
             return False
         self.voter.take_up(document.version, document.voters, now)
@@ -52,22 +53,22 @@ class Leasing(Struct, kw_only=True):
         for holder in self.holders.values():
             holder.restart()
             if holder.held(now) is None:
-                holder.opens_at = self._opens_at(holder.lease)
+                holder.opens_at = self._not_before(holder.lease)
         return True
 
     def restore(self, leases: Iterable[Lease], lengths: Mapping[Slot, float]) -> None:
-        """Take up leases that a former start of this daemon held; they still count."""
-        for each in leases:
-            length = lengths.get(each.slot)
+        """Restore the leases held before the daemon restarted; they are still valid."""
+        for lease in leases:
+            length = lengths.get(lease.slot)
             if length is not None:
                 holder = Holder(
-                    me=self.me, slot=each.slot, term=each.term, lease=length
+                    me=self.me, slot=lease.slot, term=lease.term, lease=length
                 )
-                holder.until = each.until
-                self.holders[each.slot] = holder
+                holder.until = lease.until
+                self.holders[lease.slot] = holder
 
     def receive(self, device: str, message: LeaseMessage, now: float) -> list[Mail]:
-        """Take in what a peer sent; return the answer."""
+        """Handle a peer's message; return the reply, if any."""
         match message:
             case Request():
                 return [(device, self.voter.receive(message, device, now))]
@@ -82,46 +83,48 @@ class Leasing(Struct, kw_only=True):
     def step(
         self, wanted: Mapping[Slot, Want], running: frozenset[Slot], now: float
     ) -> list[Mail]:
-        """Ask for what is wanted, give back what is not and has stopped."""
+        """Request the wanted leases, and release the others once they have stopped."""
         self._wanted = wanted
-        mail: list[Mail] = []
+        messages: list[Mail] = []
         for slot in sorted(self.holders.keys() - wanted.keys()):
             if slot not in running:
-                mail += self._broadcast(self.holders.pop(slot).release(now))
-        return [*mail, *self.renew(now)]
+                messages += self._broadcast(self.holders.pop(slot).release(now))
+        return [*messages, *self.renew(now)]
 
     def renew(self, now: float) -> list[Mail]:
-        """Ask for what was wanted last, as soon as it is time."""
-        mail: list[Mail] = []
+        """Send the requests that are due for the leases wanted at the last step."""
+        messages: list[Mail] = []
         for slot, want in sorted(self._wanted.items()):
-            mail += self._pursue(self._holder(slot, want), now)
-        return mail
+            messages += self._advance(self._holder(slot, want), now)
+        return messages
 
     def held(self, now: float) -> dict[Slot, Lease]:
         """Return the leases under which replicas may run now."""
-        found = ((slot, each.held(now)) for slot, each in sorted(self.holders.items()))
-        return {slot: lease for slot, lease in found if lease is not None}
+        leases = ((slot, each.held(now)) for slot, each in sorted(self.holders.items()))
+        return {slot: lease for slot, lease in leases if lease is not None}
 
     def notes(self, now: float) -> dict[Slot, str]:
-        """Return what others began last under the leases that are held, if known.
+        """Return earlier holders' last notes for the held leases, where known.
 
-        "" where nobody did; what we began ourselves, our own disk knows.
+        The note is "" if there was none. This device's own runs are on its own disk.
         """
-        found = ((slot, self.holders[slot]) for slot in self.held(now))
-        return {slot: each.foreign for slot, each in found if each.foreign is not None}
+        holders = ((slot, self.holders[slot]) for slot in self.held(now))
+        return {
+            slot: each.foreign for slot, each in holders if each.foreign is not None
+        }
 
     def write(self, slot: Slot, text: str) -> None:
-        """Have a majority of the voters write down what is about to begin."""
+        """Ask a majority of the voters to record what is about to start."""
         if (holder := self.holders.get(slot)) is not None:
             holder.write(text)
 
     def has_written(self, slot: Slot, text: str) -> bool:
-        """Return whether a majority of them has."""
+        """Return whether a majority of the voters has recorded the note."""
         holder = self.holders.get(slot)
         return holder is not None and holder.has_written(text)
 
     def problem(self, slot: Slot, now: float) -> str:
-        """Return why a slot has no lease, "" while it has one."""
+        """Return why a slot has no lease, or "" while it has one."""
         holder = self.holders.get(slot)
         if holder is None:
             return "waiting for the lease"
@@ -129,32 +132,32 @@ class Leasing(Struct, kw_only=True):
 
     @property
     def is_contested(self) -> bool:
-        """Return whether a voter refused a slot of ours, and what it said counts."""
+        """Return whether a voter denied a request in the current or last round."""
         rounds = (each.open or each.failed for each in self.holders.values())
         return any(each.denied for each in rounds if each)
 
     def denial(self, slot: Slot) -> tuple[str, int] | None:
-        """Return who holds a slot by what voters say, in which term.
+        """Return the holder and term that the voters' denials name for a slot.
 
-        Ourselves only if they name nobody else: for a term that we forgot. One that
-        abstains remembers whom it promised something before its reboot, and knows
-        nothing of now.
+        This device is returned only if they name no other: then it forgot a term. An
+        abstaining voter is ignored, because it only knows the holder from before its
+        reboot.
         """
         holder = self.holders.get(slot)
         current = holder.open or holder.failed if holder else None
-        told = current.denied.values() if current else ()
-        found = [
+        denied = current.denied.values() if current else ()
+        candidates = [
             (each.device != self.me, each.term, each.device)
-            for each in told
+            for each in denied
             if each.device and each.why in {"held", "older-term"}
         ]
-        if not found:
+        if not candidates:
             return None
-        _, term, device = max(found)
+        _, term, device = max(candidates)
         return device, term
 
     def deadline(self, now: float) -> float | None:
-        """Return when `step` has something to do."""
+        """Return when `step` must be called next."""
         if not self.voter.voters:
             return None
         asking = self.holders.keys() & self._wanted.keys()
@@ -167,35 +170,36 @@ class Leasing(Struct, kw_only=True):
         if holder is None or holder.term != want.term:
             before = holder
             holder = Holder(me=self.me, slot=slot, term=want.term, lease=want.lease)
-            holder.opens_at = self._opens_at(want.lease)
+            holder.opens_at = self._not_before(want.lease)
             if before is not None:
-                # A raised term is the same tenure: what was promised for it stands.
+                # A raised term continues the same ownership, so its promises still
+                # stand.
                 holder.until, holder.newest = before.until, before.newest
                 holder.opens_at = before.opens_at
             self.holders[slot] = holder
         holder.lease, holder.patience = want.lease, want.patience
         return holder
 
-    def _opens_at(self, lease: float) -> float:
-        """Return when whoever holds no lease may ask for one."""
+    def _not_before(self, lease: float) -> float:
+        """Return when a device without a lease may request one."""
         return self._changed_at + max(self.voter.longest, lease)
 
-    def _pursue(self, holder: Holder, now: float) -> list[Mail]:
+    def _advance(self, holder: Holder, now: float) -> list[Mail]:
         if not self.voter.voters:
             return []
-        mail: list[Mail] = []
+        messages: list[Mail] = []
         request = holder.ask(self.voter.version, now)
         if request is not None:
-            mail = self._ask(holder, request, now)
-        back = holder.give_back()
-        return mail + (self._broadcast(back) if back else [])
+            messages = self._send_request(holder, request, now)
+        release = holder.give_back()
+        return messages + (self._broadcast(release) if release else [])
 
-    def _ask(self, holder: Holder, request: Request, now: float) -> list[Mail]:
-        asked = holder.whom(self.voter.voters)
+    def _send_request(self, holder: Holder, request: Request, now: float) -> list[Mail]:
+        recipients = holder.whom(self.voter.voters)
         if self.me in self.voter.voters:
             answer = self.voter.receive(request, self.me, now)
             holder.receive(answer, self.me, self.voter.voters, now)
-        return [(device, request) for device in asked]
+        return [(device, request) for device in recipients]
 
     def _broadcast(self, message: Released) -> list[Mail]:
         self.voter.release(message, self.me)
