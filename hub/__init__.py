@@ -1,1 +1,1 @@
-"""Decide what the fleet should be, inside what the operator signed."""
+"""The hub: schedules the deployments that operators signed onto the fleet's devices."""

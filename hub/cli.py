@@ -1,4 +1,4 @@
-"""What each command of ``edge-hub`` does; `hub.usage` has how they are typed."""
+"""The ``edge-hub`` commands; `hub.usage` defines their arguments and help texts."""
 
 import argparse
 import asyncio
@@ -22,9 +22,9 @@ if TYPE_CHECKING:
     from hub.store.database import Store
 
 FAILURE, NOT_FOUND = 1, 3
-CODE_BYTES = 15  # 120 bits: nobody guesses it
+CODE_BYTES = 15  # 120 bits, too many to guess
 ROOT = re.compile(r"(?:sha256:)?([0-9a-f]{64})")
-PRIVATE = 0o077  # nobody else reads what is made from here on
+PRIVATE = 0o077  # new files are readable by their owner only
 
 
 def main(arguments: Sequence[str] | None = None) -> None:
@@ -32,11 +32,11 @@ def main(arguments: Sequence[str] | None = None) -> None:
     options = parser().parse_args(arguments)
     os.umask(PRIVATE)
     try:
-        _heed(settings.READER.strays(os.environ), options)
+        _check_unknown_variables(settings.READER.strays(os.environ), options)
         flags = {name: getattr(options, name, None) for name in FLAGS}
         code = COMMANDS[options.verb](options, settings.load(os.environ, flags))
     except* EdgeError as errors:
-        for error in _flat(errors):
+        for error in _flatten(errors):
             print(f"edge-hub: {error}", file=sys.stderr)
         code = FAILURE
     except* KeyboardInterrupt:
@@ -44,28 +44,30 @@ def main(arguments: Sequence[str] | None = None) -> None:
     sys.exit(code)
 
 
-def _heed(strays: Sequence[str], options: argparse.Namespace) -> None:
-    """Refuse misspelt variables of a person; ``run`` says so and serves all the same.
+def _check_unknown_variables(
+    problems: Sequence[str], options: argparse.Namespace
+) -> None:
+    """Reject unknown ``EDGE_HUB_*`` variables; ``run`` only warns about them.
 
-    A hub must not stay down after an upgrade for what it once ignored.
+    A hub must not stay down after an upgrade because of a variable it used to ignore.
     """
-    if strays and options.verb != "run":
-        raise ConfigError("; ".join(strays))
-    for each in strays:
-        print(f"edge-hub: {each}; going on without it", file=sys.stderr)
+    if problems and options.verb != "run":
+        raise ConfigError("; ".join(problems))
+    for problem in problems:
+        print(f"warning: {problem}; ignoring it", file=sys.stderr)
 
 
-def _init(options: argparse.Namespace, chosen: Settings) -> int:
-    """Make a hub in a folder that holds none, or only the beginning of one."""
-    chosen, word = _make(chosen, _root(options.root))
-    start = settings.command("run", chosen.state)
-    print(f"made a hub in {chosen.state}; start it with `{start}`", file=sys.stderr)
-    _print(options, chosen, word)
+def _init(options: argparse.Namespace, config: Settings) -> int:
+    """Create a hub in a folder that is empty or holds an unfinished one."""
+    config, info = _create_hub(config, _parse_root_fingerprint(options.root))
+    start = settings.command("run", config.state)
+    print(f"created a hub in {config.state}; start it with `{start}`", file=sys.stderr)
+    _print_info(options, config, info)
     return 0
 
 
-def _make(chosen: Settings, root: str) -> tuple[Settings, dict[str, object]]:
-    """Return what the new hub is and says of itself."""
+def _create_hub(config: Settings, root: str) -> tuple[Settings, dict[str, object]]:
+    """Create the keys and database; return the settings and the details to print."""
     from edge import files
     from hub.intake import adoption
     from hub.keys import identity
@@ -74,120 +76,122 @@ def _make(chosen: Settings, root: str) -> tuple[Settings, dict[str, object]]:
     from hub.store.records import Batch
     from netmesh import addresses, netlink
 
-    own = addresses.reachable(netlink.machine())
-    chosen = _with_url(chosen, own)
-    identity.prepare(chosen.state, chosen.names(own), time.time())
-    files.remove(chosen.state / DATABASE)
+    local_addresses = addresses.reachable(netlink.machine())
+    config = _with_url(config, local_addresses)
+    identity.prepare(config.state, config.names(local_addresses), time.time())
+    files.remove(config.state / DATABASE)
     code = "" if root else secrets.token_urlsafe(CODE_BYTES)
-    with closing(opening.store(chosen)) as store:
+    with closing(opening.store(config)) as store:
         opening.check_free(store.engine.name, store.meta(), "")
         key = identity.new_key()
-        owner = {opening.OWNER: key.public} if chosen.database else {}
-        files.write(chosen.state / FILE, settings.render(chosen).encode())
+        owner = {opening.OWNER: key.public} if config.database else {}
+        files.write(config.state / FILE, settings.render(config).encode())
         store.commit(Batch(meta={adoption.ROOT: root, adoption.CODE: code, **owner}))
-    me = identity.finish(chosen.state, key)
-    backup.hand_over(chosen.state)
-    return chosen, _word(chosen, identity.fingerprint(me), code)
+    hub_keys = identity.finish(config.state, key)
+    backup.hand_over(config.state)
+    return config, _hub_info(config, identity.fingerprint(hub_keys), code)
 
 
-def _install(options: argparse.Namespace, chosen: Settings) -> int:
-    """Set the machine up, and say how to adopt the hub; a second run says it again."""
+def _install(options: argparse.Namespace, config: Settings) -> int:
+    """Install the hub on this machine and print how to adopt it; safe to repeat."""
     from hub import install
 
-    install.install(_wish(options, chosen))
+    install.install(_install_setup(options, config))
     flags = {name: getattr(options, name) for name in FLAGS}
-    again = settings.load(os.environ, flags)  # with what was written about a new hub
-    return 0 if options.dry_run else _status(options, again)
+    reloaded = settings.load(os.environ, flags)  # includes a new hub's settings
+    return 0 if options.dry_run else _status(options, reloaded)
 
 
-def _uninstall(options: argparse.Namespace, chosen: Settings) -> int:
+def _uninstall(options: argparse.Namespace, config: Settings) -> int:
     from hub import install
 
-    install.uninstall(_wish(options, chosen), purge=options.purge)
+    install.uninstall(_install_setup(options, config), purge=options.purge)
     return 0
 
 
-def _wish(options: argparse.Namespace, chosen: Settings) -> Any:  # noqa: ANN401 - late
+def _install_setup(options: argparse.Namespace, config: Settings) -> Any:  # noqa: ANN401 - late
     from hub.install import Setup
 
     return Setup(
-        settings=chosen,
-        begin=lambda: _make(chosen, ""),
+        settings=config,
+        begin=lambda: _create_hub(config, ""),
         is_dry=options.dry_run,
         is_sure=options.yes,
         is_json=options.o == "json",
     )
 
 
-def _run(_options: argparse.Namespace, chosen: Settings) -> int:
+def _run(_options: argparse.Namespace, config: Settings) -> int:
     from hub import daemon
     from hub.keys import identity
 
-    if not identity.exists(chosen.state):
-        return _nothing(chosen)
-    asyncio.run(daemon.run(_with_url(chosen, ())))
+    if not identity.exists(config.state):
+        return _report_missing_hub(config)
+    asyncio.run(daemon.run(_with_url(config, ())))
     return 0
 
 
-def _status(options: argparse.Namespace, chosen: Settings) -> int:
+def _status(options: argparse.Namespace, config: Settings) -> int:
     from hub.intake import adoption
     from hub.keys import identity
     from hub.store.state import FLEET
 
-    if not identity.exists(chosen.state):
-        return _nothing(chosen)
-    with _reading(chosen) as store:
+    if not identity.exists(config.state):
+        return _report_missing_hub(config)
+    with _open_database(config) as store:
         meta = store.meta()
-    me = identity.load(chosen.state)
-    word = _word(chosen, identity.fingerprint(me), meta.get(adoption.CODE, ""))
-    _print(
+    hub_keys = identity.load(config.state)
+    info = _hub_info(
+        config, identity.fingerprint(hub_keys), meta.get(adoption.CODE, "")
+    )
+    _print_info(
         options,
-        chosen,
+        config,
         {
-            **word,
-            "key": me.key.public,
+            **info,
+            "key": hub_keys.key.public,
             "fleet": meta.get(FLEET, ""),
             "database": store.engine.name,
-            "running": _is_running(chosen),
-            **({"hubs": _hubs(options, chosen, meta)} if chosen.database else {}),
+            "running": _is_running(config),
+            **({"hubs": _list_hubs(options, config, meta)} if config.database else {}),
         },
     )
     return 0
 
 
-def _hubs(
-    options: argparse.Namespace, chosen: Settings, meta: dict[str, str]
+def _list_hubs(
+    options: argparse.Namespace, config: Settings, meta: dict[str, str]
 ) -> object:
-    """Return who leads and who follows, as it is printed."""
+    """Return the leader and the followers in the chosen output format."""
     import msgspec
 
     from hub.leadership import seats
     from hub.store import opening
 
-    with closing(opening.server(chosen, writes=False)) as shared:
-        found = seats.rows(shared.seats(), meta)
+    with closing(opening.server(config, writes=False)) as postgres:
+        rows = seats.rows(postgres.seats(), meta)
     if options.o == "json":
-        return msgspec.to_builtins(found)
-    lines = (f"{each.told} since {time.ctime(each.since)}" for each in found)
-    return f"\n{'':13}".join(lines) or "none runs"
+        return msgspec.to_builtins(rows)
+    lines = (f"{each.told} since {time.ctime(each.since)}" for each in rows)
+    return f"\n{'':13}".join(lines) or "none running"
 
 
-def _broker(options: argparse.Namespace, chosen: Settings) -> int:
-    """Write certificate, revocation list and rules for a broker."""
+def _broker(options: argparse.Namespace, config: Settings) -> int:
+    """Write the certificate, revocation list and rules for an external broker."""
     from hub.broker import export
     from hub.keys import identity
 
-    if not identity.exists(chosen.state):
-        return _nothing(chosen)
-    with _reading(chosen) as store:
-        me = identity.load(chosen.state)
-        at = settings.place_of(chosen.broker_url)
-        hosts = tuple(options.host or (at.host,))
-        wish = export.Export(
-            folder=options.folder, hosts=hosts, port=at.port, product=options.kind
+    if not identity.exists(config.state):
+        return _report_missing_hub(config)
+    with _open_database(config) as store:
+        hub_keys = identity.load(config.state)
+        address = settings.place_of(config.broker_url)
+        hosts = tuple(options.host or (address.host,))
+        request = export.Export(
+            folder=options.folder, hosts=hosts, port=address.port, product=options.kind
         )
-        written = export.broker(me, store, wish, time.time())
-    print(export.write(options.folder, written), file=sys.stderr)
+        contents = export.broker(hub_keys, store, request, time.time())
+    print(export.write(options.folder, contents), file=sys.stderr)
     if product := export.UNTESTED.get(options.kind):
         problem = f"this configuration has not been tested against {product}"
         remedy = "check it with `edgectl doctor --broker`"
@@ -195,214 +199,221 @@ def _broker(options: argparse.Namespace, chosen: Settings) -> int:
     return 0
 
 
-def _test_alert(options: argparse.Namespace, chosen: Settings) -> int:
-    """Tell everybody something harmless; the hub may run meanwhile."""
+def _test_alert(options: argparse.Namespace, config: Settings) -> int:
+    """Send a test alert to every receiver; works while the hub is running."""
     from hub.alerts.telling import delivery, ways
     from hub.keys import identity
     from hub.store.state import FLEET
 
-    if not identity.exists(chosen.state):
-        return _nothing(chosen)
-    with _reading(chosen) as store:
+    if not identity.exists(config.state):
+        return _report_missing_hub(config)
+    with _open_database(config) as store:
         fleet = store.meta().get(FLEET, "")
-    found = delivery.rehearse(chosen.state, fleet, time.time())
+    problems = delivery.rehearse(config.state, fleet, time.time())
     if options.o == "json":
-        print(json.dumps(found))
-    for name, problem in found.items() if options.o != "json" else ():
-        print(f"{name:20} {problem or 'took it'}")
-    if not found:
-        print(f"nobody is named in {chosen.state / ways.FILE}", file=sys.stderr)
-    return FAILURE if any(found.values()) else 0
+        print(json.dumps(problems))
+    for name, problem in problems.items() if options.o != "json" else ():
+        print(f"{name:20} {problem or 'delivered'}")
+    if not problems:
+        print(
+            f"no receivers are configured in {config.state / ways.FILE}",
+            file=sys.stderr,
+        )
+    return FAILURE if any(problems.values()) else 0
 
 
-def _backup(options: argparse.Namespace, chosen: Settings) -> int:
-    """Write database, keys and settings; the hub may run meanwhile."""
+def _backup(options: argparse.Namespace, config: Settings) -> int:
+    """Back up the database, keys and settings; works while the hub is running."""
     from hub.keys import identity
     from hub.store import backup
     from hub.store.opening import DATABASE
 
-    if not identity.exists(chosen.state):
-        return _nothing(chosen)
-    backup.write(chosen.state / DATABASE, options.file, chosen.database)
-    advice = "keep it like a key: who has it can be this hub"
+    if not identity.exists(config.state):
+        return _report_missing_hub(config)
+    backup.write(config.state / DATABASE, options.file, config.database)
+    advice = "keep it secret: it contains the hub's private keys"
     print(f"wrote {options.file}; {advice}", file=sys.stderr)
     return 0
 
 
-def _restore(options: argparse.Namespace, chosen: Settings) -> int:
-    """Make the hub again, with other settings where they are given."""
+def _restore(options: argparse.Namespace, config: Settings) -> int:
+    """Restore a hub from a backup; flags override the backed-up settings."""
     from hub.store import backup
     from hub.store.opening import DATABASE
 
-    found = backup.read(options.file)
+    contents = backup.read(options.file)
     flags = {name: getattr(options, name) for name in FLAGS if name != "state"}
-    new = {"state": chosen.state, **flags}
-    chosen = settings.load(os.environ, new, found.get(FILE, b""))
+    overrides = {"state": config.state, **flags}
+    config = settings.load(os.environ, overrides, contents.get(FILE, b""))
     if any(flags.values()):
-        found[FILE] = settings.render(chosen).encode()
+        contents[FILE] = settings.render(config).encode()
     revoked = backup.restore(
         options.file,
-        chosen.state / DATABASE,
-        found,
-        chosen.database,
+        config.state / DATABASE,
+        contents,
+        config.database,
         revoke_at=None if options.keep_access else time.time(),
     )
     if revoked:
         why = "the backup cannot show which credentials were revoked after it was made"
         advice = "create those you still need again, or restore with --keep-access"
         print(f"warning: {why}; {advice}", *revoked, sep="\n  ", file=sys.stderr)
-    told = f"restored the hub in {chosen.state}, for {chosen.url}"
-    if chosen.database:
-        told += "; a fleet that was in its database stays as it is"
-    start = settings.command("run", chosen.state)
-    print(f"{told}; start it with `{start}`", file=sys.stderr)
+    message = f"restored the hub in {config.state}, for {config.url}"
+    if config.database:
+        message += "; a fleet already in its database was left unchanged"
+    start = settings.command("run", config.state)
+    print(f"{message}; start it with `{start}`", file=sys.stderr)
     return 0
 
 
-def _move_database(options: argparse.Namespace, chosen: Settings) -> int:
-    """Copy everything, and name the new database in ``hub.toml``."""
+def _move_database(options: argparse.Namespace, config: Settings) -> int:
+    """Copy all data to another database and point ``hub.toml`` at it."""
     from hub import daemon
     from hub.keys import identity
     from hub.store import backup, moving
 
-    if not identity.exists(chosen.state):
-        return _nothing(chosen)
+    if not identity.exists(config.state):
+        return _report_missing_hub(config)
     target = settings.database(options.target, "the command line")
-    told = f"the fleet is in {settings.without_password(target) or 'SQLite'}"
-    if target == chosen.database:
-        print(f"{told} already", file=sys.stderr)
+    message = f"the fleet is in {settings.without_password(target) or 'SQLite'}"
+    if target == config.database:
+        print(f"{message} already", file=sys.stderr)
         return 0
-    if _is_running(chosen):
-        raise ConfigError("cannot move the database of a hub that runs: stop it first")
-    with daemon.locked(chosen.state):
+    if _is_running(config):
+        raise ConfigError("cannot move the database of a running hub: stop it first")
+    with daemon.locked(config.state):
         try:
-            old = moving.move(chosen, target, identity.load(chosen.state).key.public)
+            old = moving.move(config, target, identity.load(config.state).key.public)
         finally:
-            backup.hand_over(chosen.state)
-    print(f"{told} now, and {old} is not used any more; start the hub", file=sys.stderr)
+            backup.hand_over(config.state)
+    print(f"{message} now, and {old} is no longer used; start the hub", file=sys.stderr)
     return 0
 
 
-def _certificate(options: argparse.Namespace, chosen: Settings) -> int:
-    """Put it into the hub's folder; a running hub shows it within a minute."""
+def _certificate(options: argparse.Namespace, config: Settings) -> int:
+    """Install the dashboard's certificate; a running hub uses it within a minute."""
     from hub.dashboard import certificate
     from hub.keys import identity
     from hub.store import backup
 
-    if not identity.exists(chosen.state):
-        return _nothing(chosen)
+    if not identity.exists(config.state):
+        return _report_missing_hub(config)
     now = time.time()
-    ends_at = certificate.take(chosen.state, options.chain, options.key, now)
-    backup.hand_over(chosen.state)
-    days = f"good for {(ends_at - now) / settings.DAY:.0f} days"
-    where = chosen.dashboard or f"nobody yet: set `dashboard` in {chosen.state / FILE}"
-    print(f"took {options.chain}, {days}; shown at {where}", file=sys.stderr)
+    ends_at = certificate.take(config.state, options.chain, options.key, now)
+    backup.hand_over(config.state)
+    days = f"valid for {(ends_at - now) / settings.DAY:.0f} days"
+    where = config.dashboard or f"no URL yet: set `dashboard` in {config.state / FILE}"
+    print(f"installed {options.chain}, {days}; used for {where}", file=sys.stderr)
     return 0
 
 
-def _pass_on(options: argparse.Namespace, chosen: Settings) -> int:
-    """Listen where the hub did, and hand every connection on."""
+def _pass_on(options: argparse.Namespace, config: Settings) -> int:
+    """Listen on the hub's ports and forward every connection to its new machine."""
     from hub import daemon
 
-    print(f"hands connections on to {options.address}", file=sys.stderr)
-    asyncio.run(daemon.pass_on(chosen, options.address))
+    print(f"forwarding connections to {options.address}", file=sys.stderr)
+    asyncio.run(daemon.pass_on(config, options.address))
     return 0
 
 
 @contextmanager
-def _reading(chosen: Settings) -> Iterator["Store"]:
-    """Give the hub's database, also a read-only one; never that of another hub."""
+def _open_database(config: Settings) -> Iterator["Store"]:
+    """Open the hub's database, even if read-only; reject another hub's database."""
     from hub.store import opening
 
-    with closing(opening.store(chosen, writes=False)) as store:
-        if chosen.database:
+    with closing(opening.store(config, writes=False)) as store:
+        if config.database:
             from hub.leadership import candidate
 
-            candidate.check_own(store, chosen)
+            candidate.check_own(store, config)
         yield store
 
 
-def _is_running(chosen: Settings) -> bool:
+def _is_running(config: Settings) -> bool:
     from hub import daemon
 
     try:
-        with daemon.locked(chosen.state):
+        with daemon.locked(config.state):
             return False
     except ConfigError:
         return True
 
 
-def _with_url(chosen: Settings, own: tuple[str, ...]) -> Settings:
-    """Return settings that say where the hub is reached, by its name if it has one."""
+def _with_url(config: Settings, local_addresses: tuple[str, ...]) -> Settings:
+    """Return the settings with a default ``url``, preferring the DNS name."""
     from dataclasses import replace
 
     from hub import hostname
 
-    if chosen.url:
-        return chosen
-    place = chosen.api
-    name = hostname.find(own) if own and place.host in settings.EVERYWHERE else ""
-    host = name or next(iter(chosen.listens(own)), settings.LOOPBACK[0])
-    return replace(chosen, url=f"https://{settings.bracketed(host)}:{place.port}")
+    if config.url:
+        return config
+    api = config.api
+    name = (
+        hostname.find(local_addresses)
+        if local_addresses and api.host in settings.EVERYWHERE
+        else ""
+    )
+    host = name or next(iter(config.listens(local_addresses)), settings.LOOPBACK[0])
+    return replace(config, url=f"https://{settings.bracketed(host)}:{api.port}")
 
 
-def _root(text: str | None) -> str:
-    """Return the fingerprint of a root key set, "" for none."""
+def _parse_root_fingerprint(text: str | None) -> str:
+    """Return the normalised fingerprint of a root key set, or "" if none is given."""
     if text is None:
         return ""
     match = ROOT.fullmatch(text.strip().lower())
     if match is None:
-        problem = f"cannot wait for the root {text!r}: it is sha256: and 64 digits"
-        raise ConfigError(f"{problem}; `edgectl fleet init` showed it")
+        problem = f"cannot use --root {text!r}: expected sha256: and 64 hex digits"
+        raise ConfigError(f"{problem}; `edgectl fleet init` prints it")
     return f"sha256:{match[1]}"
 
 
-def _word(chosen: Settings, shown: str, code: str) -> dict[str, object]:
+def _hub_info(config: Settings, fingerprint: str, code: str) -> dict[str, object]:
     return {
-        "fingerprint": f"{shown}:{code}" if code else shown,
-        "url": chosen.url,
-        "broker": chosen.broker_url,
-        "state": str(chosen.state),
+        "fingerprint": f"{fingerprint}:{code}" if code else fingerprint,
+        "url": config.url,
+        "broker": config.broker_url,
+        "state": str(config.state),
     }
 
 
-def _print(
-    options: argparse.Namespace, chosen: Settings, word: dict[str, object]
+def _print_info(
+    options: argparse.Namespace, config: Settings, info: dict[str, object]
 ) -> None:
     if options.o == "json":
-        print(json.dumps(word))
+        print(json.dumps(info))
         return
-    for key, value in word.items():
+    for key, value in info.items():
         print(f"{key:12} {value}")
-    if not word.get("fleet"):
-        proof = f"--fingerprint {word['fingerprint']}"
-        url = shlex.quote(chosen.url)
-        begin = f"edgectl fleet init NAME --hub {url} {proof} --site SITE"
+    if not info.get("fleet"):
+        proof = f"--fingerprint {info['fingerprint']}"
+        url = shlex.quote(config.url)
+        init_command = f"edgectl fleet init NAME --hub {url} {proof} --site SITE"
         print(
             f"adopt it with: edgectl hub adopt {url} {proof}\n"
-            f"or begin a fleet with it: {begin}\n"
-            "devices look for the hub at the address that you type there; for another "
-            "one, or a name, run it with --url https://NAME:PORT",
+            f"or create a fleet with it: {init_command}\n"
+            "devices will connect to the address in that command; to use another "
+            "address or a host name, run the hub with --url https://NAME:PORT",
             file=sys.stderr,
         )
 
 
-def _nothing(chosen: Settings) -> int:
-    begin = settings.command("init", chosen.state)
-    problem = f"cannot find a hub in {chosen.state}; run `{begin}`"
+def _report_missing_hub(config: Settings) -> int:
+    init_command = settings.command("init", config.state)
+    problem = f"cannot find a hub in {config.state}; run `{init_command}`"
     print(f"edge-hub: {problem}", file=sys.stderr)
     return NOT_FOUND
 
 
-def _flat(errors: BaseExceptionGroup[EdgeError]) -> list[EdgeError]:
-    """Return the errors inside a group of groups."""
-    found: list[EdgeError] = []
-    for each in errors.exceptions:
-        if isinstance(each, BaseExceptionGroup):
-            found += _flat(each)
+def _flatten(errors: BaseExceptionGroup[EdgeError]) -> list[EdgeError]:
+    """Return the errors in nested exception groups."""
+    flat: list[EdgeError] = []
+    for error in errors.exceptions:
+        if isinstance(error, BaseExceptionGroup):
+            flat += _flatten(error)
         else:
-            found.append(each)
-    return found
+            flat.append(error)
+    return flat
 
 
 COMMANDS = {

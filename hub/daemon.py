@@ -1,9 +1,10 @@
-"""``edge-hub run``: settings, keys, database, API, broker, and the loops between them.
+"""The hub daemon (``edge-hub run``): starts the API, broker and background loops.
 
-Before an operator adopts the hub it only answers who it is and takes the first trust
-documents; afterwards the broker's side starts, without a restart. Every loop looks at
-the state anew, so whatever a crash interrupted is done after the next start. With a
-shared database, all of this is what the leader does (`hub.leadership`).
+Until an operator adopts the hub, it only serves its identity and accepts the first
+trust documents. The broker connection starts after adoption, without a restart. Every
+loop re-reads the current state, so work that a crash interrupted is finished after the
+next start. With a shared database, only the leader runs all this
+(`hub.leader_election`).
 """
 
 import asyncio
@@ -55,27 +56,31 @@ from netmesh.mdns.discovery import Announcement
 
 LOCK = "hub.lock"
 FILES_MAX = 65_536
-"""Files and connections at a time, as in the unit; a shell's 1,024 are what one address
-may have of connections alone (`hub.fleet.rates.Crowd`)."""
+"""Same limit as in the systemd unit.
+
+A shell's default of 1,024 could be used up by the connections of one address
+(`hub.fleet.rate_limits.ConnectionLimits`).
+"""
 GARBAGE_AFTER = 10_000
-"""Objects; at Python's 700 a decision has a large fleet searched several times."""
+"""In objects. At Python's default of 700, one decision scans a large fleet repeatedly.
+"""
 FLUSH_EVERY = 1.0
-"""Seconds until what devices said is on disk; they would say it again."""
+"""Seconds between writes of device reports to disk; devices resend lost ones."""
 DECIDE_EVERY = 60.0
-"""Seconds after which the fleet is looked at although nothing seems to have changed."""
+"""Seconds between scheduling decisions when nothing has changed."""
 DECIDE_AFTER = 0.1
-"""Seconds after a decision until the next that a rollout asks for, at the earliest."""
+"""Minimum seconds between a decision and the next one that a rollout requests."""
 WAIT_LOOK = 1.0
-"""Seconds between looks whether a restored hub may go on."""
+"""Seconds between checks whether a restored hub may resume signing."""
 REST = 2.0
-"""Times as long as a decision took, until the next that nobody waits for."""
+"""The pause after a background decision, as a multiple of the time it took."""
 UPKEEP_EVERY = 24 * 3600.0
 AGAIN_AFTER = 1.0
 DAY = 24 * 3600.0
 
 
 def say(text: str) -> None:
-    """Tell the log."""
+    """Write a line to stderr, which systemd sends to the journal."""
     print(text, file=sys.stderr, flush=True)  # noqa: T201 - the journal reads it
 
 
@@ -84,48 +89,55 @@ async def run(settings: Settings) -> None:
     child.raise_descriptors(os.getpid(), FILES_MAX)
     with locked(settings.state):
         stop = _stop_signal()
-        live = partial(_live, settings, stop)
+        run_hub = partial(_run_hub, settings, stop)
         while await (
             Candidate(
-                chosen=settings, lead=live, check=check_clock, stop=stop, say=say
+                chosen=settings, lead=run_hub, check=check_clock, stop=stop, say=say
             ).run()
             if settings.database
-            else live(None)
+            else run_hub(None)
         ):
-            say("starts anew with the keys of the hub that the fleet had lost")
+            say("restarting with the keys of the hub that this one replaces")
 
 
-async def _live(
-    settings: Settings, stop: asyncio.Event, mandate: Mandate | None
+async def _run_hub(
+    settings: Settings, stop: asyncio.Event, leadership: Mandate | None
 ) -> bool:
-    """Run the hub until it has to end; return whether it is another one by then."""
-    # First the database: if a newer release left it, nothing may be written.
-    store = mandate.store if mandate else opening.store(settings)
-    async with Archive(store) as archive:
+    """Run the hub until it stops; return whether to restart with a lost hub's keys."""
+    # Open the database first: if a newer release wrote it, nothing may be written.
+    store = leadership.store if leadership else opening.store(settings)
+    async with Archive(store) as database:
         take_keys(store, settings.state)
-        me = identity.load(settings.state)
+        hub_keys = identity.load(settings.state)
         if store.meta().get(opening.STANDING):
-            opening.check_own(store.engine.name, store.meta(), me.key.public)
-        own = addresses.reachable(netlink.machine())
-        me = identity.with_server(me, settings.names(own), time.time())
-        life = settings.certificate_days * DAY
-        desk = Desk(me, archive, time.time, life)
-        is_known = mandate and mandate.state.hub == me.key.public
-        await desk.open(mandate.state if mandate and is_known else None)
-        at = settings.relay_at
-        desk.state.relay = Meeting(host=at.host, port=at.port) if at else None
-        check_clock(desk.state, time.time())
-        keeping.load(desk.history, settings.state, time.time(), say)
-        # What is here now stays: looking for garbage among it holds up every answer.
+            opening.check_own(store.engine.name, store.meta(), hub_keys.key.public)
+        local_addresses = addresses.reachable(netlink.machine())
+        hub_keys = identity.with_server(
+            hub_keys, settings.names(local_addresses), time.time()
+        )
+        lifetime = settings.certificate_days * DAY
+        writer = Desk(hub_keys, database, time.time, lifetime)
+        is_preloaded = leadership and leadership.state.hub == hub_keys.key.public
+        await writer.open(leadership.state if leadership and is_preloaded else None)
+        relay_address = settings.relay_at
+        writer.state.relay = (
+            Meeting(host=relay_address.host, port=relay_address.port)
+            if relay_address
+            else None
+        )
+        check_clock(writer.state, time.time())
+        keeping.load(writer.history, settings.state, time.time(), say)
+        # Exclude long-lived objects from garbage collection, which delays every
+        # response.
         gc.freeze()
         gc.set_threshold(GARBAGE_AFTER)
-        await _serve(settings, desk, stop, mandate)
-        await desk.flush()
-        return desk.replaced.is_set()
+        await _serve(settings, writer, stop, leadership)
+        await writer.flush()
+        return writer.replaced.is_set()
 
 
 def take_keys(store: Store, folder: Path) -> None:
-    """Become the hub whose keys an operator brought; they leave the database."""
+    """Install the lost hub's keys sent by an operator; erase them in the database."""
     meta = store.meta()
     if not meta.get(adoption.KEYS):
         return
@@ -135,17 +147,17 @@ def take_keys(store: Store, folder: Path) -> None:
 
 
 async def pass_on(settings: Settings, target: str) -> None:
-    """Hand connections on to the hub's new machine, until SIGTERM or SIGINT."""
+    """Forward connections to the hub's new machine until SIGTERM or SIGINT."""
     child.raise_descriptors(os.getpid(), FILES_MAX)
-    places = [settings.api]
+    listeners = [settings.api]
     if settings.is_supervising:
-        places.append(settings.own_broker)
-    await passing.run(places, target, _stop_signal())
+        listeners.append(settings.own_broker)
+    await passing.run(listeners, target, _stop_signal())
 
 
 @contextmanager
 def locked(state: Path) -> Iterator[None]:
-    """Hold the state folder; raise `ConfigError` while another hub does."""
+    """Lock the state folder; raise `ConfigError` if another hub holds the lock."""
     try:
         with (state / LOCK).open("a") as file:
             fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
@@ -154,65 +166,70 @@ def locked(state: Path) -> Iterator[None]:
         problem = f"cannot run a hub from {state}: one is running already"
         raise ConfigError(problem) from error
     except FileNotFoundError as error:
-        begin = command("init", state)
-        problem = f"cannot find a hub in {state}; run `{begin}`"
+        init_command = command("init", state)
+        problem = f"cannot find a hub in {state}; run `{init_command}`"
         raise ConfigError(problem) from error
 
 
 def check_clock(state: State, now: float) -> None:
-    """Refuse to start in a past that the fleet has left; a broker there lets nobody in.
+    """Refuse to start if the clock is behind the latest time the fleet has seen.
 
-    A day is granted: so far may an operator's clock be ahead.
+    With such a clock the broker rejects every client. One day is tolerated, because an
+    operator's clock may be that far ahead.
     """
     floor = state.ledger.floor - AHEAD_MAX
     if now < floor:
-        here, there = (datetime.fromtimestamp(at, UTC).date() for at in (now, floor))
-        problem = f"cannot start: this clock says {here}, the fleet had {there} already"
+        today, latest = (datetime.fromtimestamp(at, UTC).date() for at in (now, floor))
+        problem = (
+            f"cannot start: the clock shows {today}, but the fleet has seen {latest}"
+        )
         raise ConfigError(f"{problem}; set the clock (is NTP running?), then start")
 
 
 async def _serve(
-    settings: Settings, desk: Desk, stop: asyncio.Event, mandate: Mandate | None
+    settings: Settings, writer: Desk, stop: asyncio.Event, leadership: Mandate | None
 ) -> None:
-    said = Word(
+    hub_info = Word(
         url=settings.url,
         broker=settings.broker_url,
         version=__version__,
         dashboard=settings.dashboard,
         packages=(settings.state / packages.FOLDER, packages.INSTALLED),
     )
-    api = Api(desk, said)
-    front = Front(desk, api, said)
-    context = identity.server_context(desk.identity)
-    at, counters = settings.api, desk.backlog.counters
-    listening = mandate.listening if mandate else server.bind(at.host, at.port)
-    is_hub = mandate.is_hub if mandate else None
-    async with server.serving(api.app, listening, context, counters, is_hub=is_hub):
+    api = Api(writer, hub_info)
+    dashboard = Front(writer, api, hub_info)
+    context = identity.server_context(writer.identity)
+    address, counters = settings.api, writer.backlog.counters
+    listener = (
+        leadership.listening if leadership else server.bind(address.host, address.port)
+    )
+    is_hub = leadership.is_hub if leadership else None
+    async with server.serving(api.app, listener, context, counters, is_hub=is_hub):
         say(f"serving {settings.url} from {settings.state}")
-        if not desk.state.is_adopted:
-            shown = identity.fingerprint(desk.identity)
-            shown += f":{desk.code}" if desk.code else ""
+        if not writer.state.is_adopted:
+            fingerprint = identity.fingerprint(writer.identity)
+            fingerprint += f":{writer.code}" if writer.code else ""
             url = shlex.quote(settings.url)
-            say(f"adopt it: edgectl hub adopt {url} --fingerprint {shown}")
-        link = Link(desk=desk, settings=settings, rng=SystemRandom(), say=say)
-        link.check = mandate.pulse.confirm if mandate else None
+            say(f"adopt it: edgectl hub adopt {url} --fingerprint {fingerprint}")
+        link = Link(desk=writer, settings=settings, rng=SystemRandom(), say=say)
+        link.check = leadership.pulse.confirm if leadership else None
         async with asyncio.TaskGroup() as group:
             tasks = [
-                group.create_task(each)
-                for each in (
-                    _flushing(desk),
-                    _deciding(desk),
-                    _upkeep(desk, settings, context),
-                    _announcing(desk, settings),
-                    alerts.run(desk, settings.state, say),
-                    keeping.keep(desk.history, settings.state, time.time, say),
+                group.create_task(coroutine)
+                for coroutine in (
+                    _flush_loop(writer),
+                    _decide_loop(writer),
+                    _certificate_loop(writer, settings, context),
+                    _announce_mdns(writer, settings),
+                    alerts.run(writer, settings.state, say),
+                    keeping.keep(writer.history, settings.state, time.time, say),
                     link.run(),
-                    front.receive(settings, say),
-                    relay.run(desk, say),
-                    *([mandate.tell(desk)] if mandate else ()),
+                    dashboard.receive(settings, say),
+                    relay.run(writer, say),
+                    *([leadership.tell(writer)] if leadership else ()),
                 )
             ]
-            await _either(stop, desk.replaced)
+            await _wait_for_any(stop, writer.replaced)
             api.poll.close()
             for task in tasks:
                 task.cancel()
@@ -226,69 +243,70 @@ def _stop_signal() -> asyncio.Event:
     return stop
 
 
-async def _either(*events: asyncio.Event) -> None:
-    """Return when one of these is set."""
-    waiting = [asyncio.ensure_future(each.wait()) for each in events]
+async def _wait_for_any(*events: asyncio.Event) -> None:
+    tasks = [asyncio.ensure_future(task.wait()) for task in events]
     try:
-        await asyncio.wait(waiting, return_when=asyncio.FIRST_COMPLETED)
+        await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
     finally:
-        for each in waiting:
-            each.cancel()
+        for task in tasks:
+            task.cancel()
 
 
-async def _flushing(desk: Desk) -> None:
+async def _flush_loop(writer: Desk) -> None:
     while True:
         await asyncio.sleep(FLUSH_EVERY)
-        await _tried(desk.flush)
+        await _try_step(writer.flush)
 
 
-async def _deciding(desk: Desk) -> None:
-    """Decide when asked to, and now and then; never more than a third of the time."""
+async def _decide_loop(writer: Desk) -> None:
+    """Decide on request and periodically, using at most a third of the time."""
     loop = asyncio.get_running_loop()
-    due = desk.agenda.to_decide
+    due = writer.agenda.to_decide
     while True:
         try:
-            async with asyncio.timeout(patience(desk)):
+            async with asyncio.timeout(patience(writer)):
                 await due.wait()
         except TimeoutError:
             pass
         due.clear()
-        began = loop.time()
-        if not await _tried(desk.decide):
+        started = loop.time()
+        if not await _try_step(writer.decide):
             due.set()
-        await asyncio.sleep((loop.time() - began) * REST)
+        await asyncio.sleep((loop.time() - started) * REST)
 
 
-def patience(desk: Desk) -> float:
-    """Return the seconds until the next decision that nobody asks for."""
-    if desk.state.recovery.is_asking:
+def patience(writer: Desk) -> float:
+    """Return the seconds until the next periodic scheduling decision."""
+    if writer.state.recovery.is_asking:
         return WAIT_LOOK
-    at = desk.state.decides_at
-    left = DECIDE_EVERY if at is None else at - desk.clock()
-    return min(max(left, DECIDE_AFTER), DECIDE_EVERY)
+    at = writer.state.decides_at
+    remaining = DECIDE_EVERY if at is None else at - writer.clock()
+    return min(max(remaining, DECIDE_AFTER), DECIDE_EVERY)
 
 
-async def _upkeep(desk: Desk, settings: Settings, context: ssl.SSLContext) -> None:
-    """Once a day: a fresh server certificate if due, and no certificates of old.
+async def _certificate_loop(
+    writer: Desk, settings: Settings, context: ssl.SSLContext
+) -> None:
+    """Daily, renew the server certificate if due and delete expired certificates.
 
-    A name that root signed is taken up at once: devices will ask for it.
+    A host name that root signed is added at once, because devices will connect to it.
     """
-    due = desk.agenda.to_certify
+    due = writer.agenda.to_certify
     while True:
         with suppress(TimeoutError):
             async with asyncio.timeout(UPKEEP_EVERY):
                 await due.wait()
         due.clear()
         names = settings.names(addresses.reachable(netlink.machine()))
-        names += signed_names(desk.state)
-        desk.identity = identity.with_server(desk.identity, names, time.time())
-        identity.show(context, desk.identity)
-        desk.agenda.to_admit.set()
-        await _tried(lambda: desk.archive.forget_certificates(time.time()))
+        names += signed_names(writer.state)
+        writer.identity = identity.with_server(writer.identity, names, time.time())
+        identity.show(context, writer.identity)
+        writer.agenda.to_admit.set()
+        await _try_step(lambda: writer.archive.forget_certificates(time.time()))
 
 
 def signed_names(state: State) -> tuple[str, ...]:
-    """Return the names and addresses at which root says that this hub is."""
+    """Return this hub's host names and addresses from the trust document."""
     hubs = state.ledger.trust.hubs if state.ledger.trust else ()
     urls = [
         url for hub in hubs if hub.key == state.hub for url in (hub.url, hub.broker)
@@ -296,23 +314,23 @@ def signed_names(state: State) -> tuple[str, ...]:
     return tuple(filter(None, (urlsplit(url).hostname for url in urls)))
 
 
-async def _announcing(desk: Desk, settings: Settings) -> None:
-    await desk.adopted.wait()
+async def _announce_mdns(writer: Desk, settings: Settings) -> None:
+    await writer.adopted.wait()
     if not settings.announce:
         return
-    place = settings.api
-    key = desk.identity.key.public.encode()
+    api = settings.api
+    key = writer.identity.key.public.encode()
     announcement = Announcement(
-        fleet=FleetName(desk.state.ledger.fleet),
+        fleet=FleetName(writer.state.ledger.fleet),
         instance=hashlib.sha256(key).hexdigest()[:8],
-        port=place.port,
-        addresses=() if place.host in EVERYWHERE else (place.host,),
+        port=api.port,
+        addresses=() if api.host in EVERYWHERE else (api.host,),
     )
     await discovery.advertise(announcement)
 
 
-async def _tried(step: Callable[[], Awaitable[None]]) -> bool:
-    """Take a step that may fail for the world's reasons; the loop goes on."""
+async def _try_step(step: Callable[[], Awaitable[None]]) -> bool:
+    """Run a loop step; on `EdgeError`, log it, wait and return False."""
     try:
         await step()
     except EdgeError as error:

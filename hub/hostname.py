@@ -1,8 +1,7 @@
-"""The name that the DNS has for this machine: it stays when the address changes.
+"""Finds this machine's DNS name, which stays the same when its address changes.
 
-Only what a name server says counts. This machine's own ``/etc/hosts`` knows names that
-no device can look up, and so does systemd's resolver, which answers for this machine by
-itself.
+Only answers from a name server count. ``/etc/hosts`` has names that devices cannot
+resolve, and so has systemd's resolver, which answers for the local machine itself.
 """
 
 import os
@@ -11,31 +10,31 @@ from collections.abc import Collection
 from contextlib import suppress
 from pathlib import Path
 
-WITHIN = 3.0  # seconds: a name server that is silent holds up `edge-hub init` no longer
+WITHIN = 3.0  # seconds that a silent name server may delay `edge-hub init`
 ASK = ("getent", "-s", "hosts:dns", "ahosts")
 RESOLVER = Path("/etc/resolv.conf")
-STUB = "127.0.0.53"  # where systemd's resolver answers
+STUB = "127.0.0.53"
 LOCAL = (".local", ".localdomain")
 
 
-def find(own: Collection[str]) -> str:
-    """Return the name that leads to one of this machine's addresses, "" for none."""
+def find(addresses: Collection[str]) -> str:
+    """Return the DNS name that resolves to this machine's ``addresses``, or ""."""
     host = os.uname().nodename
     with suppress(OSError, subprocess.SubprocessError, ValueError):
-        asked = subprocess.run(
+        lookup = subprocess.run(
             [*ASK, host], capture_output=True, text=True, timeout=WITHIN, check=True
         )
-        name = judge(asked.stdout, own)
-        is_invented = name == host.lower() and STUB in RESOLVER.read_text()
-        return "" if is_invented else name
+        name = judge(lookup.stdout, addresses)
+        is_local = name == host.lower() and STUB in RESOLVER.read_text()
+        return "" if is_local else name
     return ""
 
 
-def judge(printed: str, own: Collection[str]) -> str:
-    """Return the name in getent's answer if all of its addresses are ours."""
-    lines = [line.split() for line in printed.splitlines()]
-    found = {words[0] for words in lines if words}
+def judge(output: str, addresses: Collection[str]) -> str:
+    """Return the name in getent's output if it resolves only to ``addresses``."""
+    lines = [line.split() for line in output.splitlines()]
+    resolved = {words[0] for words in lines if words}
     name = next((words[2] for words in lines if len(words) > 2), "")  # noqa: PLR2004
     name = name.rstrip(".").lower()
     is_public = "." in name and not name.endswith(LOCAL)
-    return name if is_public and found and found <= set(own) else ""
+    return name if is_public and resolved and resolved <= set(addresses) else ""

@@ -1,7 +1,6 @@
-"""How this hub is set up: ``hub.toml`` in its state folder, ``EDGE_HUB_*``, flags.
+"""Hub settings, read from ``hub.toml`` in the state folder, ``EDGE_HUB_*`` and flags.
 
-Validation happens here, once; inside, values are right. `hub.cli` names variables that
-set nothing, command by command.
+Values are validated once, here. `hub.cli` reports unknown variables.
 """
 
 import re
@@ -32,7 +31,7 @@ NO = frozenset({"false", "no", "0", "off"})
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Place:
-    """An address and a port; "" listens on every address."""
+    """A host and a port; an empty host listens on all addresses."""
 
     host: str
     port: int
@@ -40,46 +39,62 @@ class Place:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Settings:
-    """Everything somebody may set; the folder is the only thing that has to be."""
+    """The hub's settings. Only the state folder is required."""
 
     state: Path = STATE
-    """Keys, database, and what the broker reads. Keep a backup of it."""
+    """Folder with the keys, the database and the broker's files. Back it up."""
     url: str = ""
-    """``https://host:port`` as devices and operators reach the hub. Empty takes this
-    machine's name if the DNS knows it, else the address others likely reach."""
-    listen: str = ""
-    """``address``, ``address:port`` or ``:port`` of the API; every address, port 8443,
-    where left out. ``0.0.0.0`` is every address of IPv4, ``::`` every address."""
-    broker: str = ""
-    """``mqtts://host:port`` as devices reach the broker. Empty is the hub's own, on
-    this machine; an address without a ``mosquitto`` is somebody else's broker."""
-    mosquitto: tuple[str, ...] = ()
-    """The program that is started as the broker, and what stands before its own
-    arguments; empty is Debian's."""
-    broker_listen: str = ""
-    """``address``, ``address:port`` or ``:port`` of the hub's own broker."""
-    database: str = ""
-    """``postgresql://user@host/name``, as libpq reads it; several hubs may share it.
-    Empty is SQLite in the hub's folder. `edge-hub move-database` changes it."""
-    hosts: tuple[str, ...] = ()
-    """More names and addresses the certificate should hold for."""
-    announce: bool = True
-    """Whether devices on the LAN may find the hub by mDNS."""
-    dashboard: str = ""
-    """``https://name:port`` at which phones and walls see the fleet, with a certificate
-    of your own (`edge-hub certificate`); empty shows it by `edgectl dashboard` alone.
+    """``https://host:port`` at which devices and operators reach the hub.
+
+    Defaults to this machine's DNS name or, without one, its most likely reachable
+    address.
     """
+    listen: str = ""
+    """``address``, ``address:port`` or ``:port`` for the API.
+
+    Defaults to all addresses, port 8443. ``0.0.0.0`` means all IPv4 addresses, ``::``
+    all addresses.
+    """
+    broker: str = ""
+    """``mqtts://host:port`` at which devices reach the broker.
+
+    Defaults to the built-in broker on this machine. If set without ``mosquitto``, the
+    broker is external.
+    """
+    mosquitto: tuple[str, ...] = ()
+    """Command that starts the built-in broker, with any leading arguments.
+
+    Defaults to Debian's Mosquitto.
+    """
+    broker_listen: str = ""
+    """``address``, ``address:port`` or ``:port`` for the built-in broker."""
+    database: str = ""
+    """``postgresql://user@host/name`` in libpq's format; several hubs may share it.
+
+    Defaults to SQLite in the state folder. Change it with `edge-hub move-database`.
+    """
+    hosts: tuple[str, ...] = ()
+    """Additional host names and addresses for the server certificate."""
+    announce: bool = True
+    """Whether to announce the hub on the LAN by mDNS."""
+    dashboard: str = ""
+    """``https://name:port`` of the dashboard for phones and wall displays, served with
+    your own certificate (`edge-hub certificate`). If empty, only `edgectl dashboard`
+    shows it."""
     relay: str = ""
-    """``host:port`` where devices of two sites meet: how they reach this machine, and
-    the first of the UDP ports it uses for that. The host of ``url`` and port 8500 where
-    left out; ``off`` keeps sites apart."""
+    """``host:port`` of the UDP relay between sites: how devices reach this machine, and
+    the first port of the relay's range. Defaults to the host of ``url`` and port 8500.
+    ``off`` disables traffic between sites."""
     certificate_days: float = 90.0
-    """Life of a device's certificate. A shorter one limits what a stolen certificate is
-    good for; devices renew at two thirds, and also long after it ended."""
+    """Lifetime of device certificates.
+
+    A shorter one limits the use of a stolen certificate. Devices renew after two thirds
+    of it, and can renew long after expiry.
+    """
 
     @property
     def is_supervising(self) -> bool:
-        """Return whether the broker is the hub's own child."""
+        """Return whether the hub runs the broker as a child process."""
         return not self.broker or bool(self.mosquitto)
 
     @property
@@ -89,7 +104,7 @@ class Settings:
 
     @property
     def own_broker(self) -> Place:
-        """Return where the hub's own broker listens; beside the API by default."""
+        """Return where the built-in broker listens; by default on the API's host."""
         if self.broker_listen:
             return place(self.broker_listen, BROKER_PORT)
         if self.broker:
@@ -98,16 +113,16 @@ class Settings:
 
     @property
     def broker_connect(self) -> Place:
-        """Return where the hub itself reaches the broker."""
+        """Return the address that the hub uses to connect to the broker."""
         if self.broker:
             return place_of(self.broker)
-        own = self.own_broker
-        host = LOOPBACK[1] if own.host in EVERYWHERE else own.host
-        return Place(host=host, port=own.port)
+        builtin = self.own_broker
+        host = LOOPBACK[1] if builtin.host in EVERYWHERE else builtin.host
+        return Place(host=host, port=builtin.port)
 
     @property
     def broker_url(self) -> str:
-        """Return where devices reach the broker."""
+        """Return the URL that devices use to connect to the broker."""
         if self.broker:
             return self.broker
         host = urlsplit(self.url).hostname or ""
@@ -115,91 +130,93 @@ class Settings:
 
     @property
     def relay_at(self) -> Place | None:
-        """Return where sites meet, None for nowhere; "" is where the API is."""
+        """Return the relay's address, None if it is off; host "" means the API's."""
         if self.relay == OFF:
             return None
-        found = place(self.relay, RELAY_PORT)
-        if not re.search(HOST_SPELLING, found.host):
+        address = place(self.relay, RELAY_PORT)
+        if not re.search(HOST_SPELLING, address.host):
             raise ConfigError(f"cannot use relay = {self.relay!r}: write host:port")
-        return Place(host="", port=found.port) if found.host in EVERYWHERE else found
+        return (
+            Place(host="", port=address.port) if address.host in EVERYWHERE else address
+        )
 
-    def listens(self, own: tuple[str, ...]) -> tuple[str, ...]:
-        """Return which of this machine's addresses the API listens on."""
+    def listens(self, local: tuple[str, ...]) -> tuple[str, ...]:
+        """Return the ``local`` addresses on which the API listens."""
         if self.api.host == EVERY_IPV4:
-            return tuple(each for each in own if ":" not in each)
-        return (self.api.host,) if self.api.host else own
+            return tuple(each for each in local if ":" not in each)
+        return (self.api.host,) if self.api.host else local
 
-    def names(self, own: tuple[str, ...]) -> tuple[str, ...]:
-        """Return what the server certificate has to hold for.
+    def names(self, local: tuple[str, ...]) -> tuple[str, ...]:
+        """Return the host names and addresses for the server certificate.
 
-        ``own`` are this machine's addresses.
+        ``local`` are this machine's addresses.
         """
         urls = (urlsplit(url).hostname or "" for url in (self.url, self.broker_url))
-        every = (*LOOPBACK, *urls, *self.listens(own), *self.hosts)
-        return tuple(dict.fromkeys(each for each in every if each))
+        names = (*LOOPBACK, *urls, *self.listens(local), *self.hosts)
+        return tuple(dict.fromkeys(each for each in names if each))
 
 
 def load(
     environment: Mapping[str, str],
     flags: Mapping[str, object],
-    written: bytes | None = None,
+    content: bytes | None = None,
 ) -> Settings:
     """Return the settings; raise `ConfigError` naming the source of a bad one.
 
-    ``written`` is what will be the folder's ``hub.toml``, None for the one there is.
+    ``content`` is used in place of the folder's ``hub.toml``; None reads that file.
     """
-    found = READER.given(environment, flags)
-    path = found.get("state", STATE) / FILE
-    if written is None:
-        written = files.read(path, at_most=FILE_MAX) or b""
-    return Settings(**(READER.written(path, written) | found))
+    overrides = READER.given(environment, flags)
+    path = overrides.get("state", STATE) / FILE
+    if content is None:
+        content = files.read(path, at_most=FILE_MAX) or b""
+    return Settings(**(READER.written(path, content) | overrides))
 
 
 def render(settings: Settings) -> str:
-    """Return the text of a ``hub.toml`` that says what is not the default."""
-    plain = Settings()
+    """Return a ``hub.toml`` with the settings that differ from the defaults."""
+    defaults = Settings()
     lines = [
-        f"{each.name} = {_spelled(getattr(settings, each.name))}"
-        for each in fields(Settings)
-        if each.name != "state"
-        and getattr(settings, each.name) != getattr(plain, each.name)
+        f"{setting.name} = {_to_toml(getattr(settings, setting.name))}"
+        for setting in fields(Settings)
+        if setting.name != "state"
+        and getattr(settings, setting.name) != getattr(defaults, setting.name)
     ]
     return "".join(f"{line}\n" for line in lines)
 
 
 def command(verb: str, state: Path) -> str:
-    """Return what a person types to have ``edge-hub`` work in a state folder."""
+    """Return the shell command that runs ``edge-hub VERB`` on a state folder."""
     where = () if state == STATE else ("--state", str(state))
     return shlex.join(("edge-hub", verb, *where))
 
 
 def place(text: str, port: int) -> Place:
-    """Return the parts of ``address:port``; ``port`` where none is written."""
+    """Parse ``address:port``; ``port`` is the default port."""
     is_bare_ipv6 = text.count(":") > 1 and not text.startswith("[")
-    parts = _split(f"//[{text}]" if is_bare_ipv6 else f"//{text}", text)
-    number = _port(parts.port, text) if parts.port is not None else port
+    parts = _split_address(f"//[{text}]" if is_bare_ipv6 else f"//{text}", text)
+    number = _check_port(parts.port, text) if parts.port is not None else port
     host = parts.hostname or ""
-    # Mosquitto would take `::` for IPv6 alone, and this hub reach it no more.
+    # Mosquitto would treat `::` as IPv6 only, and the hub could no longer reach it.
     return Place(host="" if host == EVERY_IPV6 else host, port=number)
 
 
 def place_of(url: str) -> Place:
-    """Return host and port of a broker's address."""
-    parts = _split(url, url)
+    """Return the host and port of a broker URL."""
+    parts = _split_address(url, url)
     return Place(host=parts.hostname or "", port=parts.port or BROKER_PORT)
 
 
 def database(text: object, source: str) -> str:
-    """Return the address of a database, "" for SQLite; raise `ConfigError`.
+    """Return a validated database URL, or "" for SQLite; raise `ConfigError`.
 
-    What is refused is not repeated: nobody can tell where the password in it is.
+    The error never quotes the URL: a malformed one may have its password anywhere.
     """
     if text in ("", "sqlite"):
         return ""
     if not isinstance(text, str) or not text.startswith(SERVERS):
         advice = "write postgresql://USER@HOST/NAME, or sqlite"
     elif not text.isprintable():
-        advice = "take the line end or control character out of it"
+        advice = "remove the line break or control character from it"
     elif text.partition("?")[0].count("@") > 1 or re.search(r"://[^@?]*/[^?]*@", text):
         advice = "in user and password write %40 for @ and %2F for /"
     else:
@@ -208,104 +225,106 @@ def database(text: object, source: str) -> str:
 
 
 def without_password(url: str) -> str:
-    """Return the address of a database as it may stand in a log."""
+    """Return a database URL without its password and options, safe for logs."""
     bare = re.split(r"[?& ]?\w*password=", url)[0]
     return re.sub(r"(://[^:@/]*):.*@", r"\1@", bare).partition("?")[0]
 
 
 def bracketed(host: str) -> str:
-    """Return a host as it stands in a URL."""
+    """Return a host as written in a URL, with brackets around an IPv6 address."""
     return f"[{host}]" if ":" in host else host
 
 
 class _Parts:
-    """Host and port of something that reads like an address."""
+    """The host and port of a parsed address."""
 
     def __init__(self, text: str) -> None:
         parts = urlsplit(text)
         self.hostname, self.port = parts.hostname, parts.port
 
 
-def _split(text: str, said: str) -> _Parts:
+def _split_address(text: str, original: str) -> _Parts:
     try:
         return _Parts(text)
     except ValueError as error:
-        raise ConfigError(f"cannot use the address {said!r}: {error}") from error
+        raise ConfigError(f"cannot use the address {original!r}: {error}") from error
 
 
-def _port(number: int, said: str) -> int:
+def _check_port(number: int, original: str) -> int:
     if not 0 < number <= PORT_MAX:
-        raise ConfigError(f"cannot use the address {said!r}: no such port")
+        raise ConfigError(f"cannot use the address {original!r}: invalid port")
     return number
 
 
-def _value(key: str, value: object, source: str) -> object:
+def _parse_value(key: str, value: object, source: str) -> object:
     match key:
         case "state":
             return Path(str(value)).absolute()
         case "mosquitto" | "hosts":
-            return _words(key, value, source)
+            return _parse_words(key, value, source)
         case "database":
             return database(value, source)
         case "announce":
-            return _flag(value, source)
+            return _parse_flag(value, source)
         case "certificate_days":
-            return _days(value, source)
+            return _parse_days(value, source)
     if not isinstance(value, str) or not value.isprintable():
-        raise bad(key, value, source, "it is no text")
-    return _text(key, value, source)
+        raise bad(key, value, source, "expected a string")
+    return _parse_text(key, value, source)
 
 
-def _text(key: str, value: str, source: str) -> str:
+def _parse_text(key: str, value: str, source: str) -> str:
     if key in {"url", "broker", "dashboard"}:
-        return _url(key, value, source)
+        return _parse_url(key, value, source)
     if value != OFF or key != "relay":
         place(value, API_PORT)
     return value
 
 
-def _url(key: str, value: str, source: str) -> str:
+def _parse_url(key: str, value: str, source: str) -> str:
     scheme = "mqtts" if key == "broker" else "https"
     text = value.rstrip("/")
     try:
         parts = urlsplit(text)
-        is_good = parts.scheme == scheme and bool(parts.hostname) and parts.port != 0
+        is_valid = parts.scheme == scheme and bool(parts.hostname) and parts.port != 0
     except ValueError:
-        is_good = False
-    if value and (not is_good or text != f"{parts.scheme}://{parts.netloc}"):
+        is_valid = False
+    if value and (not is_valid or text != f"{parts.scheme}://{parts.netloc}"):
         raise bad(key, value, source, f"write {scheme}://host:port")
     return text
 
 
-def _words(key: str, value: object, source: str) -> tuple[str, ...]:
+def _parse_words(key: str, value: object, source: str) -> tuple[str, ...]:
     if isinstance(value, str):
         return tuple(shlex.split(value))
     if isinstance(value, list) and all(isinstance(each, str) for each in value):
         return tuple(value)
-    raise bad(key, value, source, "it is no list of words")
+    raise bad(key, value, source, "expected a list of strings")
 
 
-def _flag(value: object, source: str) -> bool:
+def _parse_flag(value: object, source: str) -> bool:
     word = str(value).lower()
     if word not in YES | NO:
         raise bad("announce", value, source, "write true or false")
     return word in YES
 
 
-def _days(value: object, source: str) -> float:
+def _parse_days(value: object, source: str) -> float:
     days = number(value)
     if days <= 0.0:
-        raise bad("certificate_days", value, source, "give days")
+        raise bad(
+            "certificate_days", value, source, "expected a positive number of days"
+        )
     return days
 
 
-def _spelled(value: object) -> str:
-    """Return a value as TOML; our texts hold no control characters."""
+def _to_toml(value: object) -> str:
+    """Format a value as TOML; validated strings contain no control characters."""
     match value:
         case bool():
             return str(value).lower()
         case tuple():
-            return f"[{', '.join(_spelled(each) for each in value)}]"
+            return f"[{', '.join(_to_toml(each) for each in value)}]"
         case str():
             escaped = value.replace("\\", "\\\\").replace('"', '\\"')
             return f'"{escaped}"'
@@ -313,4 +332,4 @@ def _spelled(value: object) -> str:
             return str(value)
 
 
-READER = Reader(PREFIX, tuple(each.name for each in fields(Settings)), _value)
+READER = Reader(PREFIX, tuple(each.name for each in fields(Settings)), _parse_value)

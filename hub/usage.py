@@ -1,7 +1,7 @@
-"""``edge-hub``: make a hub, run it, ask what it is.
+"""Set up, run and maintain a Tutti hub.
 
-Data goes to stdout, everything else to stderr. Exit codes: 0 ok, 1 failure, 2 usage,
-3 there is no hub in the folder.
+Results go to stdout, messages to stderr. Exit codes: 0 success, 1 failure, 2 usage
+error, 3 no hub in the state folder.
 """
 
 import argparse
@@ -11,41 +11,43 @@ from typing import Any
 from edge import __version__
 
 FLAGS = {
-    "state": "folder of keys and database (default /var/lib/tutti-hub)",
-    "url": "https://host:port as devices and operators reach the hub; best a name",
-    "listen": "address, address:port or :port of the API (default :8443)",
-    "broker": "mqtts://host:port as devices reach the broker (default: its own)",
-    "broker_listen": "address, address:port or :port of its own broker",
-    "database": "postgresql://USER@HOST/NAME (default: SQLite in its folder)",
-    "mosquitto": "program to start as its own broker (default mosquitto)",
+    "state": "folder for the keys and database (default: /var/lib/tutti-hub)",
+    "url": "https://host:port at which devices and operators reach the hub; "
+    "prefer a DNS name",
+    "listen": "address, address:port or :port for the API (default: :8443)",
+    "broker": "mqtts://host:port at which devices reach the MQTT broker "
+    "(default: the built-in broker)",
+    "broker_listen": "address, address:port or :port for the built-in broker",
+    "database": "postgresql://USER@HOST/NAME (default: SQLite in the state folder)",
+    "mosquitto": "command that starts the built-in broker (default: mosquitto)",
 }
 
 
 def parser() -> argparse.ArgumentParser:
-    """Return what reads the command line of `edge-hub`."""
-    made = argparse.ArgumentParser(
+    """Return the argument parser of `edge-hub`."""
+    top_level = argparse.ArgumentParser(
         prog="edge-hub",
         description=__doc__,
         formatter_class=argparse.RawDescriptionHelpFormatter,
     )
-    made.add_argument("--version", action="version", version=__version__)
-    commands = made.add_subparsers(dest="verb", required=True, metavar="COMMAND")
-    init = commands.add_parser("init", help="make the keys and database of a new hub")
+    top_level.add_argument("--version", action="version", version=__version__)
+    commands = top_level.add_subparsers(dest="verb", required=True, metavar="COMMAND")
+    init = commands.add_parser("init", help="create the keys and database of a new hub")
     init.add_argument(
         "--root",
         metavar="FINGERPRINT",
-        help="only the fleet with this root may adopt the hub; no code is needed then",
+        help="let only the fleet with this root key adopt the hub, without a code",
     )
-    run = commands.add_parser("run", help="serve until SIGTERM")
-    status = commands.add_parser("status", help="what this hub is, and who adopted it")
+    run = commands.add_parser("run", help="run the hub in the foreground")
+    status = commands.add_parser("status", help="show the hub's identity and fleet")
     broker = _add_broker(commands)
-    trial = commands.add_parser(
-        "test-alert", help="send a trial to everybody whom alerts.toml names"
+    test_alert = commands.add_parser(
+        "test-alert", help="send a test alert to every receiver in alerts.toml"
     )
-    backup = commands.add_parser("backup", help="write the whole hub to one file")
-    backup.add_argument("file", type=Path, help="as secret as the hub's keys")
-    restore = commands.add_parser("restore", help="make a hub again from a backup")
-    restore.add_argument("file", type=Path, help="what `edge-hub backup` wrote")
+    backup = commands.add_parser("backup", help="back up the whole hub to one file")
+    backup.add_argument("file", type=Path, help="file to write; keep it secret")
+    restore = commands.add_parser("restore", help="restore a hub from a backup")
+    restore.add_argument("file", type=Path, help="file from `edge-hub backup`")
     restore.add_argument(
         "--keep-access",
         action="store_true",
@@ -53,54 +55,68 @@ def parser() -> argparse.ArgumentParser:
         "safe only if none was revoked since the backup, as when moving a hub",
     )
     certificate = commands.add_parser(
-        "certificate", help="take the certificate that browsers are shown"
+        "certificate", help="install the TLS certificate for the dashboard"
     )
-    certificate.add_argument("chain", type=Path, help="it, and those above it, PEM")
-    certificate.add_argument("key", type=Path, help="its private key, PEM")
-    passing = commands.add_parser(
-        "pass-on", help="hand devices on to this hub's new machine, until SIGTERM"
+    certificate.add_argument("chain", type=Path, help="certificate chain (PEM)")
+    certificate.add_argument("key", type=Path, help="private key (PEM)")
+    pass_on = commands.add_parser(
+        "pass-on", help="forward connections to the hub's new machine after a move"
     )
-    passing.add_argument("address", help="of the new machine, without a port")
+    pass_on.add_argument("address", help="the new machine's address, without a port")
     install, uninstall = _add_install(commands)
-    asked = (init, run, status, broker, trial, backup, restore, certificate, passing)
-    serving = (*asked, _add_move(commands), install)
-    for command in serving:
+    basic = (
+        init,
+        run,
+        status,
+        broker,
+        test_alert,
+        backup,
+        restore,
+        certificate,
+        pass_on,
+    )
+    configurable = (*basic, _add_move(commands), install)
+    for command in configurable:
         for name, text in FLAGS.items():
             command.add_argument(f"--{name.replace('_', '-')}", help=text)
-    for command in (*serving, uninstall):
+    for command in (*configurable, uninstall):
         command.add_argument("-o", choices=("table", "json"), default="table", dest="o")
-    return made
+    return top_level
 
 
 def _add_broker(commands: Any) -> Any:  # noqa: ANN401
     broker = commands.add_parser(
-        "broker", help="write what a broker of your own needs to serve the fleet"
+        "broker", help="write the certificates and rules for an external MQTT broker"
     )
-    broker.add_argument("folder", type=Path, help="where to write it")
-    told = "names or addresses it is reached by (default: that of --broker)"
-    # With "*", argparse takes no host that stands behind a flag.
-    broker.add_argument("host", nargs="+", help=told).required = False
+    broker.add_argument("folder", type=Path, help="output folder")
+    help_text = "the broker's host names or addresses (default: from --broker)"
+    # With nargs="*", argparse would not accept a host that follows a flag.
+    broker.add_argument("host", nargs="+", help=help_text).required = False
     products = ("mosquitto", "emqx", "vernemq", "hivemq", "ejabberd")
-    told = "write settings and rules for this product"
-    broker.add_argument("--for", dest="kind", choices=products, default="", help=told)
+    help_text = "also write the configuration for this broker"
+    broker.add_argument(
+        "--for", dest="kind", choices=products, default="", help=help_text
+    )
     return broker
 
 
-def _add_move(commands: Any) -> Any:  # noqa: ANN401 - argparse keeps its type to itself
+def _add_move(commands: Any) -> Any:  # noqa: ANN401 - argparse's type is private
     move = commands.add_parser(
-        "move-database", help="take the fleet to another database, with hubs stopped"
+        "move-database", help="move the data to another database; stop all hubs first"
     )
     move.add_argument("target", help="postgresql://USER@HOST/NAME, or sqlite")
     return move
 
 
 def _add_install(commands: Any) -> tuple[argparse.ArgumentParser, ...]:  # noqa: ANN401
-    install = commands.add_parser("install", help="set this machine up as the hub")
-    uninstall = commands.add_parser("uninstall", help="take back what install did")
+    install = commands.add_parser("install", help="install the hub as a service")
+    uninstall = commands.add_parser("uninstall", help="remove the hub service")
     uninstall.add_argument(
         "--purge", action="store_true", help="remove the hub's keys and data as well"
     )
-    for each in (install, uninstall):
-        each.add_argument("--dry-run", action="store_true", help="only say what to do")
-        each.add_argument("--yes", action="store_true", help="do not ask")
+    for command in (install, uninstall):
+        command.add_argument(
+            "--dry-run", action="store_true", help="only print the steps"
+        )
+        command.add_argument("--yes", action="store_true", help="skip the confirmation")
     return install, uninstall

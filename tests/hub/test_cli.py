@@ -153,7 +153,7 @@ def test_a_trial_tells_who_would_hear_of_an_alert(
     run("init", "--state", str(tmp_path), *LISTEN)
     capsys.readouterr()
     assert run("test-alert", "--state", str(tmp_path)) == 0
-    assert "nobody is named" in capsys.readouterr().err
+    assert "no receivers" in capsys.readouterr().err
     with receivers.receiving() as good, receivers.receiving(status=410) as bad:
         tables = (
             f'[webhook.{n}]\nurl = "{s.url}"\n' for n, s in (("a", good), ("b", bad))

@@ -16,7 +16,7 @@ def state(floor: float) -> State:
 
 def test_a_hub_does_not_start_in_the_past() -> None:
     """Its broker would refuse every device."""
-    with pytest.raises(ConfigError, match="says 1970-01-01, the fleet had 2027-01-14"):
+    with pytest.raises(ConfigError, match=r"1970-01-01, but .* seen 2027-01-14"):
         daemon.check_clock(state(NOW), 0.0)
 
 

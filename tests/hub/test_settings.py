@@ -145,12 +145,12 @@ def test_the_certificate_holds_for_every_way_here(tmp_path: Path) -> None:
         ("url = 'http://hub'", "https://host:port"),
         ("url = 'https://hub/path'", "https://host:port"),
         ("broker = 'mqtt://hub'", "mqtts://host:port"),
-        ("mosquitto = 3", "list of words"),
+        ("mosquitto = 3", "list of strings"),
         ("announce = 'perhaps'", "true or false"),
-        ("certificate_days = 0", "give days"),
-        ("certificate_days = 'nan'", "give days"),
+        ("certificate_days = 0", "number of days"),
+        ("certificate_days = 'nan'", "number of days"),
         ("url = ", "hub.toml"),
-        ('url = "https://a\\u000ab"', "no text"),
+        ('url = "https://a\\u000ab"', "expected a string"),
     ],
 )
 def test_a_bad_setting_names_its_place(tmp_path: Path, text: str, names: str) -> None:
