@@ -76,9 +76,9 @@ def _create_hub(config: Settings, root: str) -> tuple[Settings, dict[str, object
     from hub.store.records import Batch
     from netmesh import addresses, netlink
 
-    local_addresses = addresses.reachable(netlink.machine())
-    config = _with_url(config, local_addresses)
-    identity.prepare(config.state, config.names(local_addresses), time.time())
+    local = addresses.reachable(netlink.machine())
+    config = _with_url(config, local)
+    identity.prepare(config.state, config.names(local), time.time())
     files.remove(config.state / DATABASE)
     code = "" if root else secrets.token_urlsafe(CODE_BYTES)
     with closing(opening.store(config)) as store:
@@ -339,7 +339,7 @@ def _is_running(config: Settings) -> bool:
         return True
 
 
-def _with_url(config: Settings, local_addresses: tuple[str, ...]) -> Settings:
+def _with_url(config: Settings, local: tuple[str, ...]) -> Settings:
     """Return the settings with a default ``url``, preferring the DNS name."""
     from dataclasses import replace
 
@@ -348,12 +348,8 @@ def _with_url(config: Settings, local_addresses: tuple[str, ...]) -> Settings:
     if config.url:
         return config
     api = config.api
-    name = (
-        hostname.find(local_addresses)
-        if local_addresses and api.host in settings.EVERYWHERE
-        else ""
-    )
-    host = name or next(iter(config.listens(local_addresses)), settings.LOOPBACK[0])
+    name = hostname.find(local) if local and api.host in settings.EVERYWHERE else ""
+    host = name or next(iter(config.listens(local)), settings.LOOPBACK[0])
     return replace(config, url=f"https://{settings.bracketed(host)}:{api.port}")
 
 

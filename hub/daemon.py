@@ -111,19 +111,15 @@ async def _run_hub(
         hub_keys = identity.load(settings.state)
         if store.meta().get(opening.STANDING):
             opening.check_own(store.engine.name, store.meta(), hub_keys.key.public)
-        local_addresses = addresses.reachable(netlink.machine())
-        hub_keys = identity.with_server(
-            hub_keys, settings.names(local_addresses), time.time()
-        )
+        local = addresses.reachable(netlink.machine())
+        hub_keys = identity.with_server(hub_keys, settings.names(local), time.time())
         lifetime = settings.certificate_days * DAY
         writer = Desk(hub_keys, database, time.time, lifetime)
         is_preloaded = leadership and leadership.state.hub == hub_keys.key.public
         await writer.open(leadership.state if leadership and is_preloaded else None)
-        relay_address = settings.relay_at
+        relay_at = settings.relay_at
         writer.state.relay = (
-            Meeting(host=relay_address.host, port=relay_address.port)
-            if relay_address
-            else None
+            Meeting(host=relay_at.host, port=relay_at.port) if relay_at else None
         )
         check_clock(writer.state, time.time())
         keeping.load(writer.history, settings.state, time.time(), say)

@@ -64,18 +64,8 @@ def parser() -> argparse.ArgumentParser:
     )
     pass_on.add_argument("address", help="the new machine's address, without a port")
     install, uninstall = _add_install(commands)
-    basic = (
-        init,
-        run,
-        status,
-        broker,
-        test_alert,
-        backup,
-        restore,
-        certificate,
-        pass_on,
-    )
-    configurable = (*basic, _add_move(commands), install)
+    configurable = [init, run, status, broker, test_alert, backup, restore]
+    configurable += [certificate, pass_on, _add_move(commands), install]
     for command in configurable:
         for name, text in FLAGS.items():
             command.add_argument(f"--{name.replace('_', '-')}", help=text)

@@ -86,13 +86,11 @@ class Link:
             judge=self._verify_certificate,
             mosquitto=builtin,
         )
-        controller = Admission(
-            desk=self.desk, door=endpoint, folder=self.settings.state
-        )
+        evictor = Admission(desk=self.desk, door=endpoint, folder=self.settings.state)
         if builtin is not None:  # a freshly started broker has no old connections
-            controller.evicted.update(enrolment.revoked_names(self.desk.state.ledger))
+            evictor.evicted.update(enrolment.revoked_names(self.desk.state.ledger))
             revoked = self.desk.state.revoked_viewers(self.desk.clock())
-            controller.evicted_serials.update(each.serial for each in revoked)
+            evictor.evicted_serials.update(each.serial for each in revoked)
         async with asyncio.TaskGroup() as tasks:
             if builtin is not None:
                 tasks.create_task(builtin.run())
@@ -104,7 +102,7 @@ class Link:
                 calls = self._forward_calls(broker)
                 timers = self._beacon_loop(), self._wake_devices(broker), calls
                 for loop in (
-                    controller.run(),
+                    evictor.run(),
                     publisher.run(),
                     publisher.repeat(),
                     *timers,

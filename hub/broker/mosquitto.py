@@ -289,12 +289,7 @@ class Mosquitto:
 
 
 async def evict(
-    host: str,
-    port: int,
-    name: str,
-    *,
-    tls: ssl.SSLContext,
-    judge: Judge | None = None,
+    host: str, port: int, name: str, *, tls: ssl.SSLContext, judge: Judge | None = None
 ) -> None:
     """Make any broker close the connection of ``name`` and drop its session.
 

@@ -90,12 +90,7 @@ DEVICE_WRITES = (
     "nodes/%u/telemetry/workload/+/+",
     "nodes/+/mesh/%u",
 )
-VIEWER_READS = (
-    "nodes/+/status",
-    "nodes/+/versions",
-    "nodes/+/telemetry/#",
-    "alerts/+",
-)
+VIEWER_READS = ("nodes/+/status", "nodes/+/versions", "nodes/+/telemetry/#", "alerts/+")
 
 
 class Limits(Struct, frozen=True, kw_only=True):

@@ -95,7 +95,10 @@ def _is_strict(ledger: Ledger, plan: Plan) -> bool:
 
 
 def _possibly_missing(
-    source: Library, plan: Plan, member_streams: Iterable[str], known: frozenset[str]
+    source: Library,
+    plan: Plan,
+    member_streams: Iterable[str],
+    has_digests: frozenset[str],
 ) -> Iterator[Kept]:
     """Yield the documents a device may lack; the caller filters them by its report.
 
@@ -113,6 +116,6 @@ def _possibly_missing(
     new = (
         document
         for document in documents
-        if document is not None and document.digest not in known
+        if document is not None and document.digest not in has_digests
     )
     return messages.with_ways_back(source.shelf, new)

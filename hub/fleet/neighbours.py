@@ -128,19 +128,17 @@ def links(
         _exclude_dead(site)
         partitioned = _partitioned(site)
         for device, status in site.devices.items():
-            observations = site.said.get(device, [])
+            reports = site.said.get(device, [])
             if device in site.heard:
                 by_name[status.name] = _connected_state(
-                    observations, partitioned.get(device, ())
+                    reports, partitioned.get(device, ())
                 )
             elif status.is_reporting:
-                dead = [each for each in observations if each.of.state == "dead"]
+                dead = [each for each in reports if each.of.state == "dead"]
                 by_name[status.name] = _disconnected_state(dead, is_proven=False)
             else:
                 fresh = is_fresh(beats.get(device), now)
-                by_name[status.name] = _disconnected_state(
-                    observations, is_proven=fresh
-                )
+                by_name[status.name] = _disconnected_state(reports, is_proven=fresh)
     return by_name
 
 
@@ -175,15 +173,13 @@ def _exclude_dead(site: _Site) -> None:
         for device, status in connected.items()
         if not _is_reported_dead(status, site.said.get(device, ()), len(connected) - 1)
     }
-    for device, observations in site.said.items():
-        site.said[device] = [each for each in observations if each.device in site.heard]
+    for device, reports in site.said.items():
+        site.said[device] = [each for each in reports if each.device in site.heard]
 
 
-def _is_reported_dead(
-    status: Standing, observations: Iterable[Said], others: int
-) -> bool:
+def _is_reported_dead(status: Standing, reports: Iterable[Said], others: int) -> bool:
     """Return whether most ``others`` report it dead, with no message from it since."""
-    dead = [each for each in observations if each.of.state == "dead"]
+    dead = [each for each in reports if each.of.state == "dead"]
     suspects = status.heard.doubts if status.heard else ()
     lost = {each.device for each in suspects if each.state != "suspect"}
     return 2 * len(dead) > others and all(
@@ -191,34 +187,34 @@ def _is_reported_dead(
     )
 
 
-def _disconnected_state(observations: list[Said], *, is_proven: bool) -> Contact:
+def _disconnected_state(reports: list[Said], *, is_proven: bool) -> Contact:
     """Classify a device that is not connected to the hub."""
-    alive = _observers(observations, {"alive", "suspect"})
+    alive = _observers(reports, {"alive", "suspect"})
     if is_proven:
         senders = f"{_join_names(alive)} forwarded" if alive else "neighbours forwarded"
         return Contact(word="relayed", reason=f"{senders} its heartbeat")
     if alive:
         text = f"alive according to {_join_names(alive)}, but it cannot reach the hub"
         return Contact(word="cut from hub", reason=text)
-    leaving = _observers(observations, {"leaving"})
+    leaving = _observers(reports, {"leaving"})
     if leaving:
         return Contact(
             word="leaving", reason=f"shut down, according to {_join_names(leaving)}"
         )
-    dead = _observers(observations, {"dead"})
+    dead = _observers(reports, {"dead"})
     if dead:
         return Contact(
             word="dead",
-            reason=f"dead according to {_join_names(dead)}{_reason(observations)}",
+            reason=f"dead according to {_join_names(dead)}{_reason(reports)}",
         )
     return Contact(word="offline")
 
 
-def _connected_state(observations: list[Said], others: Sequence[str]) -> Contact:
+def _connected_state(reports: list[Said], others: Sequence[str]) -> Contact:
     """Classify a connected device; ``others`` are the devices it cannot reach."""
-    if not (observations or others):
+    if not (reports or others):
         return HEARD  # the common case
-    leaving = _observers(observations, {"leaving"})
+    leaving = _observers(reports, {"leaving"})
     if leaving:
         return Contact(
             word="leaving",
@@ -226,10 +222,10 @@ def _connected_state(observations: list[Said], others: Sequence[str]) -> Contact
         )
     if not others:
         return HEARD
-    lost = _observers(observations, LOST)
+    lost = _observers(reports, LOST)
     if lost:
         text = f"{_join_names(lost)} cannot reach it, but the hub can"
-        text += _reason(observations)
+        text += _reason(reports)
     else:
         text = f"it cannot reach {_join_names(others)}, but the hub can"
     return Contact(word="partitioned", reason=text)
@@ -256,44 +252,40 @@ def _partitioned(site: _Site) -> dict[str, list[str]]:
 
 def _partitions(site: _Site, connected: Mapping[str, Standing]) -> list[set[str]]:
     """Group the connected devices into partitions that cannot reach each other."""
-    broken_links = {
+    broken = {
         frozenset({each.device, device})
-        for device, observations in site.said.items()
+        for device, reports in site.said.items()
         if device in connected
-        for each in observations
+        for each in reports
         if each.of.state in LOST
     }
-    if not broken_links:
+    if not broken:
         return [set(connected)]
     parts: list[set[str]] = []
     remaining = set(connected)
     while remaining:
-        part = _reachable(min(remaining), remaining, broken_links)
+        part = _reachable(min(remaining), remaining, broken)
         remaining -= part
         parts.append(part)
     return parts
 
 
-def _reachable(
-    first: str, among: set[str], broken_links: set[frozenset[str]]
-) -> set[str]:
+def _reachable(first: str, among: set[str], broken: set[frozenset[str]]) -> set[str]:
     part, frontier = {first}, [first]
     while frontier:
         device = frontier.pop()
-        adjacent = {
-            e for e in among - part if frozenset({device, e}) not in broken_links
-        }
+        adjacent = {e for e in among - part if frozenset({device, e}) not in broken}
         part |= adjacent
         frontier += sorted(adjacent)
     return part
 
 
-def _observers(observations: Iterable[Said], states: Iterable[str]) -> list[str]:
-    return [each.by for each in observations if each.of.state in states]
+def _observers(reports: Iterable[Said], states: Iterable[str]) -> list[str]:
+    return [each.by for each in reports if each.of.state in states]
 
 
-def _reason(observations: Iterable[Said]) -> str:
-    reasons = [each.of.reason for each in observations if each.of.reason]
+def _reason(reports: Iterable[Said]) -> str:
+    reasons = [each.of.reason for each in reports if each.of.reason]
     return f" ({reasons[0]})" if reasons else ""
 
 

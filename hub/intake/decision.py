@@ -80,7 +80,7 @@ def decide(state: State, now: float) -> Decision:
     specs = state.staged
     memories, states = state.rollouts, {}
     targets = under_way.ground(state.ledger.deployments, specs, memories)
-    scheduled, inputs, desired = _schedule(state, snapshot, targets, now)
+    placed, inputs, desired = _schedule(state, snapshot, targets, now)
     known_at = devices.known_at(state.ledger, state.signals)
     for _ in range(TURNS_MAX if specs else 0):
         fleet = units.scene(inputs, known_at)
@@ -90,18 +90,18 @@ def decide(state: State, now: float) -> Decision:
         if targets == before:
             break
         # A rollout finished or began to roll back, which changes what must be placed.
-        scheduled, inputs, desired = _schedule(state, snapshot, targets, now)
+        placed, inputs, desired = _schedule(state, snapshot, targets, now)
     desired = replace(desired, versions=under_way.versions(states.values()))
     plan = assignments.plan(desired, inputs)
     evidence = health_reports.gather(replace(state.proofs, courses=states))
-    scaled, scheduled = scales.settled(
-        snapshot.scales, _with_pending_reasons(scheduled, state, plan)
+    scaled, placed = scales.settled(
+        snapshot.scales, _with_pending_reasons(placed, state, plan)
     )
-    former, left = _stored_data(state, snapshot, targets, plan)
+    former, orphaned = _stored_data(state, snapshot, targets, plan)
     return Decision(
-        placement=scheduled,
+        placement=placed,
         former_slots=former,
-        left_behind=left,
+        left_behind=orphaned,
         scales=scaled,
         plan=plan,
         succession=site_plans.plan(
@@ -141,11 +141,8 @@ def apply(state: State, decision: Decision, signed: Iterable[Signed]) -> None:
     state.rollouts.update(decision.rollouts)
     state.courses = decision.courses
     state.evidence = dict(decision.evidence)
-    wake_times = (
-        under_way.wake_at(decision.courses.values()),
-        decision.succession.wake_at,
-    )
-    state.decides_at = min((at for at in wake_times if at is not None), default=None)
+    times = (under_way.wake_at(decision.courses.values()), decision.succession.wake_at)
+    state.decides_at = min((at for at in times if at is not None), default=None)
     state.scales = decision.scales
     state.placement = decision.placement
     state.former_slots = decision.former_slots
@@ -209,7 +206,7 @@ def _schedule(
 ) -> tuple[Placement, SoFar, Desired]:
     """Place all replicas; return the placement and the inputs for assignments."""
     ledger, targets = state.ledger, targets.sized(snapshot.sizes)
-    scheduled = _place(state, snapshot, targets)
+    placed = _place(state, snapshot, targets)
     inputs = SoFar(
         fleet=ledger.fleet,
         standings=snapshot.standings,
@@ -224,7 +221,7 @@ def _schedule(
     )
     desired = Desired(
         deployments=targets.deployments,
-        places=scheduled.places,
+        places=placed.places,
         generation=ledger.trust.generation if ledger.trust else 1,
         term=state.term,
         outranked=state.outranked,
@@ -232,9 +229,9 @@ def _schedule(
         before=targets.before,
     )
     if not targets.staged:
-        return scheduled, inputs, desired
+        return placed, inputs, desired
     settled = assignments.settle(desired, inputs)
-    return scheduled, inputs, replace(desired, places=settled)
+    return placed, inputs, replace(desired, places=settled)
 
 
 def _place(state: State, snapshot: _FleetSnapshot, targets: Ground) -> Placement:
@@ -318,7 +315,7 @@ def _assignments_after(state: State, plan: Plan) -> dict[str, Assignment]:
     return dict(state.assignments) | {each.device: each for each in plan.assignments}
 
 
-def _with_pending_reasons(scheduled: Placement, state: State, plan: Plan) -> Placement:
+def _with_pending_reasons(placed: Placement, state: State, plan: Plan) -> Placement:
     """Return the placement, listing as unplaced only slots that have no device.
 
     A replica that stays although no filter allows it (`hub.placement.moves`) is placed.
@@ -331,11 +328,9 @@ def _with_pending_reasons(scheduled: Placement, state: State, plan: Plan) -> Pla
         for place in each.replicas
     }
     return Placement(
-        places=scheduled.places,
-        unplaced=tuple(
-            each for each in scheduled.unplaced if each.slot not in has_place
-        ),
-        unmatched=scheduled.unmatched,
+        places=placed.places,
+        unplaced=tuple(each for each in placed.unplaced if each.slot not in has_place),
+        unmatched=placed.unmatched,
         waiting=tuple(
             placement.Unplaced(slot=slot, reasons={node: why})
             for slot, (node, why) in {

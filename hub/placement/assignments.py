@@ -252,10 +252,7 @@ def _may_leave(
 
 
 def _hold_for_rollout(
-    desired: Desired,
-    current: SoFar,
-    previous: Before,
-    places: Mapping[Slot, NodeName],
+    desired: Desired, current: SoFar, previous: Before, places: Mapping[Slot, NodeName]
 ) -> dict[Slot, NodeName]:
     """Return the places, keeping slots that a rollout has not reached in place."""
     result = dict(places)
@@ -320,9 +317,7 @@ def _spec_for(desired: Desired, slot: Slot) -> moves.Asked | None:
 
 
 def _holder(
-    owners: Mapping[Slot, Holding],
-    slot: Slot,
-    nodes: Mapping[NodeName, ReplicaPlace],
+    owners: Mapping[Slot, Holding], slot: Slot, nodes: Mapping[NodeName, ReplicaPlace]
 ) -> NodeName:
     owner = owners.get(slot)
     if owner and owner.node in nodes:
@@ -376,9 +371,7 @@ def _fenced_slots(
 
 
 def _replicas_by_node(
-    desired: Desired,
-    places: Mapping[Slot, NodeName],
-    owners: Mapping[Slot, Holding],
+    desired: Desired, places: Mapping[Slot, NodeName], owners: Mapping[Slot, Holding]
 ) -> dict[NodeName, list[ReplicaPlace]]:
     contents: dict[NodeName, list[ReplicaPlace]] = {}
     for slot, node in places.items():

@@ -165,8 +165,8 @@ def allocate_numbers(
             if member.number:
                 owners.setdefault(member.number, member.device)
     existing = {device: number for number, device in owners.items()}
-    taken = {existing[device] for device in ordered if device in existing}
-    free = (number for number in range(1, NUMBER_MAX + 1) if number not in taken)
+    used = {existing[device] for device in ordered if device in existing}
+    free = (number for number in range(1, NUMBER_MAX + 1) if number not in used)
     return {
         device: existing[device] if device in existing else next(free, 0)
         for device in ordered
@@ -407,7 +407,7 @@ def _facts(
     """Return a device's facts, without those that are volatile or not needed."""
     if facts is None:
         return None
-    taken = [*facts.ports, *(port for each in fixed for port in each.ports)]
+    used = [*facts.ports, *(port for each in fixed for port in each.ports)]
     return Facts(
         architecture=facts.architecture,
         # Zero excludes workloads that need this limit; all releases read it that way.
@@ -415,13 +415,13 @@ def _facts(
         cpus=0 if "cpu" in facts.unlimited else facts.cpus,
         model=facts.model,
         devices=devices.given(needs.devices, facts.devices, facts.device_marks),
-        ports=_ports(p for p in taken if (p.host, p.protocol) in needs.ports),
+        ports=_ports(p for p in used if (p.host, p.protocol) in needs.ports),
     )
 
 
-def _ports(taken: Iterable[Port]) -> tuple[Port, ...]:
+def _ports(ports: Iterable[Port]) -> tuple[Port, ...]:
     """Return the distinct host ports in order; container ports do not matter."""
-    bare = {(port.host, port.protocol, port.address): port for port in taken}
+    bare = {(port.host, port.protocol, port.address): port for port in ports}
     return tuple(
         Port(host=host, container=host, protocol=protocol, address=address)
         for host, protocol, address in sorted(bare)

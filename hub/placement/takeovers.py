@@ -45,10 +45,7 @@ def learn(
 
 
 def claimed(
-    ledger: Ledger,
-    owners: Mapping[Slot, Holding],
-    report: Report,
-    targets: Ground,
+    ledger: Ledger, owners: Mapping[Slot, Holding], report: Report, targets: Ground
 ) -> Iterator[ReplicaStatus]:
     """Yield the replicas that a device validly reports in a higher term."""
     for replica in report.replicas:

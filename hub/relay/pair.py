@@ -110,10 +110,10 @@ class Pair(Struct, kw_only=True):
     def _candidate_addresses(self, end: int, source: Address) -> tuple[Address, ...]:
         """Return the addresses at which one end may be."""
         addresses = (self.ends.get(end), self._unconfirmed.get(end))
-        known = (
+        targets = (
             dict.fromkeys(each for each in addresses if each) or self._unknown_sources
         )
-        return tuple(each for each in known if each != source)
+        return tuple(each for each in targets if each != source)
 
 
 def mark(body: bytes, key: bytes) -> bytes:

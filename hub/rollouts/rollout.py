@@ -295,15 +295,15 @@ def _with_deadlines(
     stage: Stage, inputs: Moment, windows: Opens, deadline: float | None
 ) -> Stage:
     """Return the result with its deadline and its next wake-up time."""
-    next_window = min(
+    opens_at = min(
         (at for at in windows.values() if at and at > inputs.now), default=None
     )
-    shown = next_window if stage.memory.phase == "waiting" else deadline
+    reported = opens_at if stage.memory.phase == "waiting" else deadline
     undecided = [at + FAILING_FOR for at in inputs.memory.doubted.values()]
     undecided += [inputs.given_up_at(at) for at in inputs.memory.doubted.values()]
     return replace(
-        _with_wake_time(stage, inputs, next_window, deadline, *undecided),
-        deadline=shown,
+        _with_wake_time(stage, inputs, opens_at, deadline, *undecided),
+        deadline=reported,
     )
 
 

@@ -150,8 +150,8 @@ class Recovery(Struct, kw_only=True):
         if now >= self.calm_at:
             self.calm_at = 0.0
         expired = {s: each for s, each in self.wishes.items() if now >= each.until}
-        asked = {device for each in expired.values() for device in each.devices}
-        distrusted = sorted(asked & set(online))
+        devices = {device for each in expired.values() for device in each.devices}
+        distrusted = sorted(devices & set(online))
         self.doubted.update(dict.fromkeys(distrusted, now + DOUBT_FOR))
         for stream in expired:
             del self.wishes[stream]
@@ -195,14 +195,14 @@ def question(streams: tuple[str, ...], behind: int = 0) -> bytes:
 
 
 def holdings(
-    assignments: Iterable[Assignment], known: Mapping[Slot, Holding]
+    assignments: Iterable[Assignment], current: Mapping[Slot, Holding]
 ) -> dict[Slot, Holding]:
     """Return the slot owners that recovered assignments add or update."""
     owners: dict[Slot, Holding] = {}
     for assignment in assignments:
         for place in assignment.replicas:
             slot = Slot(place.slot)
-            before = owners.get(slot) or known.get(slot)
+            before = owners.get(slot) or current.get(slot)
             if "@" in slot or (before and before.term >= place.term):
                 continue
             owners[slot] = Holding(node=NodeName(assignment.node), term=place.term)

@@ -278,15 +278,10 @@ class State(Struct, kw_only=True):
         self.bases[digest] = basis(self.ledger, self.shelf, plan)
         if len(self.bases) > BASES_MAX + len(self.ledger.plans):
             heads = self.ledger.heads
-            newest = {
-                heads[old_digest.stream].digest
-                for old_digest in self.ledger.plans.values()
-            }
-            older = [
-                old_digest for old_digest in self.bases if old_digest not in newest
-            ]
-            for old_digest in older[: BASES_MAX // 2]:
-                del self.bases[old_digest]
+            newest = {heads[old.stream].digest for old in self.ledger.plans.values()}
+            older = [old for old in self.bases if old not in newest]
+            for old in older[: BASES_MAX // 2]:
+                del self.bases[old]
 
 
 class Disk(Struct, frozen=True, kw_only=True):

@@ -23,23 +23,23 @@ Companies = Mapping[Slot, tuple[Slot, ...]]
 Value = TypeVar("Value")
 
 
-def step(failover: Failover, snapshot: Scene, now: float) -> Outcome:
+def step(failover: Failover, inputs: Scene, now: float) -> Outcome:
     """Run a failover step, treating each co-location group as one slot."""
-    groups = companies(snapshot.movable)
+    groups = companies(inputs.movable)
     if not groups:
-        return failover.step(snapshot, now)
+        return failover.step(inputs, now)
     ownership = failover.tenure
     others = frozenset(slot for slots in groups.values() for slot in slots[1:])
     versions, ended = _only(ownership.versions, others), _only(ownership.ended, others)
     for slots in groups.values():
         _seed_first_slot(ownership, slots)
-    outcome = failover.step(condensed(snapshot, groups), now)
+    outcome = failover.step(condensed(inputs, groups), now)
     for first, slots in groups.items():
         _copy_owner(ownership, first, slots)
     ownership.versions |= versions
     ownership.ended |= ended
-    conflicts.hear_versions(ownership, conflicts.collect(snapshot))
-    return expanded(outcome, snapshot, groups, ownership)
+    conflicts.hear_versions(ownership, conflicts.collect(inputs))
+    return expanded(outcome, inputs, groups, ownership)
 
 
 def companies(movable: Mapping[Slot, Movable]) -> dict[Slot, tuple[Slot, ...]]:
@@ -75,38 +75,38 @@ def _copy_owner(ownership: Tenure, first: Slot, slots: tuple[Slot, ...]) -> None
         ownership.owners.update(dict.fromkeys(slots, owner))
 
 
-def condensed(snapshot: Scene, groups: Companies) -> Scene:
+def condensed(inputs: Scene, groups: Companies) -> Scene:
     """Return an input in which each group is represented by its first slot."""
     return replace(
-        snapshot,
-        view=_collapse_claims(snapshot.view, groups),
-        movable=_without_followers(snapshot.movable, groups),
-        planned=_collapse_to_highest(snapshot.planned, groups, lambda each: each[::-1]),
-        versions=_collapse_to_highest(snapshot.versions, groups, lambda each: each),
-        offered=_collapse_to_highest(snapshot.offered, groups, lambda each: each),
-        own=_without_followers(snapshot.own, groups)
+        inputs,
+        view=_collapse_claims(inputs.view, groups),
+        movable=_without_followers(inputs.movable, groups),
+        planned=_collapse_to_highest(inputs.planned, groups, lambda each: each[::-1]),
+        versions=_collapse_to_highest(inputs.versions, groups, lambda each: each),
+        offered=_collapse_to_highest(inputs.offered, groups, lambda each: each),
+        own=_without_followers(inputs.own, groups)
         | {
-            first: _combine([snapshot.own.get(slot, Own()) for slot in slots])
+            first: _combine([inputs.own.get(slot, Own()) for slot in slots])
             for first, slots in groups.items()
         },
     )
 
 
 def expanded(
-    outcome: Outcome, snapshot: Scene, groups: Companies, ownership: Tenure
+    outcome: Outcome, inputs: Scene, groups: Companies, ownership: Tenure
 ) -> Outcome:
     """Expand an outcome to all slots; ``ownership`` knows what ran in each."""
     places = _expand(outcome.places, groups)
     standby = tuple(_expand(dict.fromkeys(outcome.standby), groups))
     claims = {}
     for slot, claim in _expand(outcome.claims, groups).items():
-        own = snapshot.own.get(slot, Own())
-        version = own.version or claim.version
-        claims[slot] = replace(claim, slot=slot, version=version, ended=own.ended)
+        local = inputs.own.get(slot, Own())
+        version = local.version or claim.version
+        claims[slot] = replace(claim, slot=slot, version=version, ended=local.ended)
     return replace(
         outcome,
         places=places,
-        versions=ownership.had((*places, *standby), snapshot.versions),
+        versions=ownership.had((*places, *standby), inputs.versions),
         ended={
             slot: ownership.ended[slot] for slot in places if slot in ownership.ended
         },
@@ -122,15 +122,15 @@ def expanded(
     )
 
 
-def _combine(own: list[Own]) -> Own:
+def _combine(replicas: list[Own]) -> Own:
     """Combine several containers' states; a group is healthy only if all are."""
     return Own(
-        is_running=any(each.is_running for each in own),
-        is_healthy=all(each.is_healthy for each in own),
-        running_for=max(each.running_for for each in own),
-        is_prepared=all(each.is_prepared for each in own),
-        version=own[0].version,
-        ended=own[0].ended,
+        is_running=any(each.is_running for each in replicas),
+        is_healthy=all(each.is_healthy for each in replicas),
+        running_for=max(each.running_for for each in replicas),
+        is_prepared=all(each.is_prepared for each in replicas),
+        version=replicas[0].version,
+        ended=replicas[0].ended,
     )
 
 

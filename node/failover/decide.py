@@ -96,55 +96,55 @@ class Failover:
         if owner is not None and owner.device == self.me:
             self.tenure.owners[slot] = Owner(device="", term=owner.term)
 
-    def step(self, snapshot: Scene, now: float) -> Outcome:
+    def step(self, inputs: Scene, now: float) -> Outcome:
         """Decide this device's slots and claims; ``now`` uses the view's clock."""
         events: list[Told] = []
-        self._apply_hub_documents(snapshot, now)
-        claimed = conflicts.collect(snapshot)
+        self._apply_hub_documents(inputs, now)
+        claimed = conflicts.collect(inputs)
         conflicts.hear_versions(self.tenure, claimed)
-        events += self._apply_claims(snapshot, claimed, now)
-        rankings = self._rankings(snapshot, claimed, now)
-        events += self._take_over(snapshot, rankings, now)
-        mail, waits = self._step_leases(snapshot, now)
-        waits = self._startup_waits(snapshot, now) | waits
+        events += self._apply_claims(inputs, claimed, now)
+        rankings = self._rankings(inputs, claimed, now)
+        events += self._take_over(inputs, rankings, now)
+        mail, waits = self._step_leases(inputs, now)
+        waits = self._startup_waits(inputs, now) | waits
         leases = self.leasing.held(now)
-        places, standby = self._places(snapshot), self._standby(snapshot)
+        places, standby = self._places(inputs), self._standby(inputs)
         return Outcome(
             places=places,
-            versions=self.tenure.had((*places, *standby), snapshot.versions),
+            versions=self.tenure.had((*places, *standby), inputs.versions),
             ended={s: self.tenure.ended[s] for s in places if s in self.tenure.ended},
             waits=waits,
-            lapsed=self._lapsed(snapshot, now),
+            lapsed=self._lapsed(inputs, now),
             standby=standby,
             homeless=dict(self._unschedulable),
-            claims=self._claims(snapshot, waits),
+            claims=self._claims(inputs, waits),
             messages=tuple(mail),
             leases=leases,
             notes=self.leasing.notes(now),
             told=tuple(events),
-            wake_at=self._wake_at(snapshot, now),
+            wake_at=self._wake_at(inputs, now),
         )
 
-    def _apply_hub_documents(self, snapshot: Scene, now: float) -> None:
+    def _apply_hub_documents(self, inputs: Scene, now: float) -> None:
         """Apply the voters, assignments and site plan from operators and the hub."""
         strict = [
             each.workload.lease
-            for each in snapshot.movable.values()
+            for each in inputs.movable.values()
             if each.workload.failover == "strict"
         ]
         self.voter.longest = max([self.voter.longest, *strict])
-        self.leasing.take_up(snapshot.voters, now)
-        self.voter.planned = frozenset(snapshot.planned) if snapshot.has_plan else None
-        known = {*snapshot.movable, *snapshot.offered}
-        self.tenure.keep_only(known)
-        for slot, term in sorted(snapshot.offered.items()):
+        self.leasing.take_up(inputs.voters, now)
+        self.voter.planned = frozenset(inputs.planned) if inputs.has_plan else None
+        slots = {*inputs.movable, *inputs.offered}
+        self.tenure.keep_only(slots)
+        for slot, term in sorted(inputs.offered.items()):
             if self.tenure.learn(slot, self.me, term):
                 self.tenure.since[slot] = now
-        for slot, (device, term) in sorted(snapshot.planned.items()):
+        for slot, (device, term) in sorted(inputs.planned.items()):
             # A plan alone cannot take a local slot away; that needs a claim or a cause.
             is_ours = self.tenure.holder(slot) == self.me
-            if slot in snapshot.movable and not (is_ours and slot in snapshot.offered):
-                if is_ours and device != self.me and self._is_running(snapshot, slot):
+            if slot in inputs.movable and not (is_ours and slot in inputs.offered):
+                if is_ours and device != self.me and self._is_running(inputs, slot):
                     continue
                 if self.tenure.learn(slot, device, term) and device == self.me:
                     self.tenure.since[slot] = now
@@ -154,7 +154,7 @@ class Failover:
                 # meanwhile.
                 self.tenure.since.setdefault(slot, NEVER)
 
-    def _apply_claims(self, snapshot: Scene, claimed: Claims, now: float) -> list[Told]:
+    def _apply_claims(self, inputs: Scene, claimed: Claims, now: float) -> list[Told]:
         """Apply the neighbours' claims and the voters' denials of ``strict`` slots."""
         events: list[Told] = []
         for slot, owner in sorted(self.tenure.owners.items()):
@@ -166,10 +166,10 @@ class Failover:
                 continue
             # Two devices that took it in the same term must not both yield.
             is_higher = (term, device) > (owner.term, self.me) and device != self.me
-            is_successor = is_higher and self._has_claim(snapshot, slot, device)
-            if is_successor or self._is_reclaimed(snapshot, slot, device, now):
+            is_successor = is_higher and self._has_claim(inputs, slot, device)
+            if is_successor or self._is_reclaimed(inputs, slot, device, now):
                 self.tenure.learn(slot, device, max(term, owner.term + 1))
-                text = f"{self._name(snapshot, device)} holds the lease"
+                text = f"{self._name(inputs, device)} holds the lease"
                 events.append(Told(kind="yielded", subject=slot, text=text))
             elif term > owner.term or (term == owner.term and device != self.me):
                 # Voters remember a former owner, and grant only a higher term.
@@ -179,48 +179,46 @@ class Failover:
             + Contest(
                 me=self.me,
                 tenure=self.tenure,
-                scene=snapshot,
+                scene=inputs,
                 claimed=claimed,
                 now=now,
                 leased=frozenset(self.leasing.held(now)),
             ).settle()
         )
 
-    def _is_reclaimed(
-        self, snapshot: Scene, slot: Slot, device: str, now: float
-    ) -> bool:
+    def _is_reclaimed(self, inputs: Scene, slot: Slot, device: str, now: float) -> bool:
         """Return whether another device has kept claiming a ``strict`` slot.
 
         It was unreachable for less than its lease, is not drained, and the hub did not
         assign the slot to this device.
         """
-        if not self._claims_ownership(snapshot, slot, device):
+        if not self._claims_ownership(inputs, slot, device):
             self._reclaimed_since.pop(slot, None)
             return False
         since = self._reclaimed_since.setdefault(slot, now)
         return now - since >= BACK_FOR
 
     @staticmethod
-    def _claim_of(snapshot: Scene, slot: Slot, device: str) -> Claim | None:
+    def _claim_of(inputs: Scene, slot: Slot, device: str) -> Claim | None:
         """Return a live device's claim to a slot, if any."""
-        peer = snapshot.view.peers.get(device)
+        peer = inputs.view.peers.get(device)
         if peer is None or peer.state != "alive":
             return None
-        body = snapshot.view.rumours.get(device, {}).get(slot, b"")
+        body = inputs.view.rumours.get(device, {}).get(slot, b"")
         return claims.decode(device, slot, body)
 
-    def _has_claim(self, snapshot: Scene, slot: Slot, device: str) -> bool:
-        return self._claim_of(snapshot, slot, device) is not None
+    def _has_claim(self, inputs: Scene, slot: Slot, device: str) -> bool:
+        return self._claim_of(inputs, slot, device) is not None
 
-    def _claims_ownership(self, snapshot: Scene, slot: Slot, device: str) -> bool:
-        if is_drained(snapshot, device):
+    def _claims_ownership(self, inputs: Scene, slot: Slot, device: str) -> bool:
+        if is_drained(inputs, device):
             return False
-        claim = self._claim_of(snapshot, slot, device)
-        is_assigned_here = snapshot.offered.get(slot, 0) >= self.tenure.term(slot)
+        claim = self._claim_of(inputs, slot, device)
+        is_assigned_here = inputs.offered.get(slot, 0) >= self.tenure.term(slot)
         return claim is not None and claim.is_holding and not is_assigned_here
 
     def _rankings(
-        self, snapshot: Scene, claimed: Claims, now: float
+        self, inputs: Scene, claimed: Claims, now: float
     ) -> dict[Slot, Ranking]:
         """Return the takeover order for each slot that has no owner.
 
@@ -230,26 +228,26 @@ class Failover:
         holders = {slot: each.device for slot, each in self.tenure.owners.items()}
         orphans = [
             slot
-            for slot in sorted(snapshot.movable)
-            if self._is_orphan(snapshot, slot, now)
+            for slot in sorted(inputs.movable)
+            if self._is_orphan(inputs, slot, now)
             # A device cut off from the owner may have continued in a lower term.
-            and not conflicts.is_held(snapshot, claimed, slot, holders[slot])
+            and not conflicts.is_held(inputs, claimed, slot, holders[slot])
         ]
         if not orphans:
             return {}
         loads = takeover_order.loads(
             {slot: each for slot, each in holders.items() if slot not in orphans},
-            snapshot.movable,
+            inputs.movable,
         )
-        candidates = self._candidates(snapshot)
+        candidates = self._candidates(inputs)
         rankings: dict[Slot, Ranking] = {}
         # Jobs that follow a service come after it.
         for slot in sorted(
-            orphans, key=lambda each: bool(snapshot.movable[each].follows)
+            orphans, key=lambda each: bool(inputs.movable[each].follows)
         ):
-            movable = snapshot.movable[slot]
+            movable = inputs.movable[slot]
             ranking = takeover_order.rank(
-                movable, candidates, snapshot.nodes, loads, holders
+                movable, candidates, inputs.nodes, loads, holders
             )
             rankings[slot] = ranking
             if ranking.order:
@@ -259,19 +257,19 @@ class Failover:
         return rankings
 
     def _take_over(
-        self, snapshot: Scene, rankings: Mapping[Slot, Ranking], now: float
+        self, inputs: Scene, rankings: Mapping[Slot, Ranking], now: float
     ) -> list[Told]:
         """Take over the orphaned slots for which it is this device's turn."""
         self._orphans = {slot: self._orphans.get(slot, now) for slot in rankings}
-        brake = takeover_order.brake(snapshot.view)
-        events = self._isolation_events(snapshot, brake, bool(rankings))
+        brake = takeover_order.brake(inputs.view)
+        events = self._isolation_events(inputs, brake, bool(rankings))
         self._unschedulable = {}
         for slot, ranking in sorted(rankings.items()):
             if not ranking.order:
                 self._unschedulable[slot] = _unschedulable_reason(ranking)
-                events += self._unschedulable_events(snapshot, slot, now)
+                events += self._unschedulable_events(inputs, slot, now)
             elif brake != "held" and now >= self._turn_at(slot, ranking, brake):
-                events.append(self._take(snapshot, slot, now))
+                events.append(self._take(inputs, slot, now))
         return events
 
     def _turn_at(
@@ -284,45 +282,45 @@ class Failover:
         rank = ranking.order.index(self.me)
         return self._orphans[slot] + delay + rank * takeover_order.STEP
 
-    def _take(self, snapshot: Scene, slot: Slot, now: float) -> Told:
+    def _take(self, inputs: Scene, slot: Slot, now: float) -> Told:
         before = self.tenure.holder(slot)
         term = self.tenure.take(slot, self.me, now)
         self._orphans.pop(slot, None)
-        return losses.taken(snapshot, slot, before, term, now)
+        return losses.taken(inputs, slot, before, term, now)
 
     def _step_leases(
-        self, snapshot: Scene, now: float
+        self, inputs: Scene, now: float
     ) -> tuple[list[Mail], dict[Slot, str]]:
         """Acquire and renew the leases of this device's ``strict`` slots."""
         wanted: dict[Slot, Want] = {}
-        for slot in self._owned_slots(snapshot):
-            workload = snapshot.movable[slot].workload
-            if workload.failover != "strict" or self._is_handed_over(snapshot, slot):
+        for slot in self._owned_slots(inputs):
+            workload = inputs.movable[slot].workload
+            if workload.failover != "strict" or self._is_handed_over(inputs, slot):
                 continue
             backoff = PATIENCE * self._rank_among_voters()
             term = self.tenure.term(slot)
             wanted[slot] = Want(term=term, lease=workload.lease, patience=backoff)
         running = frozenset(
-            slot for slot in snapshot.own if self._is_running(snapshot, slot)
+            slot for slot in inputs.own if self._is_running(inputs, slot)
         )
         mail = self.leasing.step(wanted, running, now)
         held = self.leasing.held(now)
         strict = [
             slot
-            for slot in self._owned_slots(snapshot)
-            if snapshot.movable[slot].workload.failover == "strict"
+            for slot in self._owned_slots(inputs)
+            if inputs.movable[slot].workload.failover == "strict"
         ]
         waits = {
             slot: self.leasing.problem(slot, now) for slot in strict if slot not in held
         }
         return mail, waits
 
-    def _is_handed_over(self, snapshot: Scene, slot: Slot) -> bool:
+    def _is_handed_over(self, inputs: Scene, slot: Slot) -> bool:
         """Return whether this leaving device may release a ``strict`` slot now."""
-        if not snapshot.is_leaving:
+        if not inputs.is_leaving:
             return False
-        for device, entries in snapshot.view.rumours.items():
-            peer = snapshot.view.peers.get(device)
+        for device, entries in inputs.view.rumours.items():
+            peer = inputs.view.peers.get(device)
             body = entries.get(slot, b"")
             claim = claims.decode(device, slot, body)
             is_successor = claim is not None and claim.term > self.tenure.term(slot)
@@ -334,64 +332,61 @@ class Failover:
         order = sorted(self.voter.voters)
         return order.index(self.me) if self.me in order else len(order)
 
-    def _lapsed(self, snapshot: Scene, now: float) -> frozenset[Slot]:
+    def _lapsed(self, inputs: Scene, now: float) -> frozenset[Slot]:
         held = self.leasing.held(now)
         return frozenset(
             slot
-            for slot in self._owned_slots(snapshot)
-            if snapshot.movable[slot].workload.failover == "strict"
-            and (slot not in held or self._is_handed_over(snapshot, slot))
-            and self._is_running(snapshot, slot)
+            for slot in self._owned_slots(inputs)
+            if inputs.movable[slot].workload.failover == "strict"
+            and (slot not in held or self._is_handed_over(inputs, slot))
+            and self._is_running(inputs, slot)
         )
 
-    def _startup_waits(self, snapshot: Scene, now: float) -> dict[Slot, str]:
+    def _startup_waits(self, inputs: Scene, now: float) -> dict[Slot, str]:
         """Return the slots that must wait for the neighbours' claims after start-up."""
-        self._is_synced = self._is_synced or self._has_synced(snapshot, now)
+        self._is_synced = self._is_synced or self._has_synced(inputs, now)
         if self._is_synced:
             return {}
         return {
             slot: "checking with the neighbours first"
-            for slot in self._owned_slots(snapshot)
-            if not self._is_running(snapshot, slot)
+            for slot in self._owned_slots(inputs)
+            if not self._is_running(inputs, slot)
         }
 
-    def _has_synced(self, snapshot: Scene, now: float) -> bool:
+    def _has_synced(self, inputs: Scene, now: float) -> bool:
         if now >= self.started_at + HEAR_FOR:
             return True
-        if snapshot.nodes.keys() - snapshot.view.peers.keys() - {self.me}:
+        if inputs.nodes.keys() - inputs.view.peers.keys() - {self.me}:
             return False  # the mesh thread has not received the roster yet
         return all(
             each.state in {"alive", "leaving"} and now - each.since >= HEARD_FOR
-            for each in snapshot.view.peers.values()
+            for each in inputs.view.peers.values()
         )
 
-    def _is_orphan(self, snapshot: Scene, slot: Slot, now: float) -> bool:
+    def _is_orphan(self, inputs: Scene, slot: Slot, now: float) -> bool:
         owner = self.tenure.owners.get(slot)
         if owner is None or owner.device in {"", self.me}:
             return False
-        if snapshot.has_plan and slot not in snapshot.planned:
+        if inputs.has_plan and slot not in inputs.planned:
             return False  # not a slot of this site, so the hub assigns it
-        peer = snapshot.view.peers.get(owner.device)
+        peer = inputs.view.peers.get(owner.device)
         if peer is None:
             # It was revoked or left the site, unless the mesh has not added it yet or
             # its documents are still arriving (a restored disk lacks them).
             return (
-                owner.device not in snapshot.nodes
-                and owner.device not in snapshot.listed
+                owner.device not in inputs.nodes and owner.device not in inputs.listed
             )
         if peer.state == "unknown":
             return now >= self._unknown_deadline(peer)
-        if self._is_unclaimed(snapshot, slot, owner.device, now):
+        if self._is_unclaimed(inputs, slot, owner.device, now):
             return True
         is_gone = peer.state in {"dead", "leaving"}
-        return is_gone or conflicts.is_drained(snapshot, owner.device)
+        return is_gone or conflicts.is_drained(inputs, owner.device)
 
-    def _is_unclaimed(
-        self, snapshot: Scene, slot: Slot, device: str, now: float
-    ) -> bool:
+    def _is_unclaimed(self, inputs: Scene, slot: Slot, device: str, now: float) -> bool:
         """Return whether a live owner has left its slot unclaimed for too long."""
-        is_alive = snapshot.view.peers[device].state == "alive"
-        if not is_alive or self._has_claim(snapshot, slot, device):
+        is_alive = inputs.view.peers[device].state == "alive"
+        if not is_alive or self._has_claim(inputs, slot, device):
             self._unclaimed_since.pop(slot, None)
             return False
         return now - self._unclaimed_since.setdefault(slot, now) >= SILENT_FOR
@@ -400,80 +395,77 @@ class Failover:
         """Return when a device that was never seen counts as down."""
         return max(self.started_at, peer.since) + UNKNOWN_FOR
 
-    def _candidates(self, snapshot: Scene) -> frozenset[str]:
+    def _candidates(self, inputs: Scene) -> frozenset[str]:
         alive = {
-            each.device
-            for each in snapshot.view.peers.values()
-            if each.state == "alive"
+            each.device for each in inputs.view.peers.values() if each.state == "alive"
         }
         return frozenset(
-            alive
-            | ({self.me} if snapshot.can_take and not snapshot.is_leaving else set())
+            alive | ({self.me} if inputs.can_take and not inputs.is_leaving else set())
         )
 
-    def _owned_slots(self, snapshot: Scene) -> list[Slot]:
+    def _owned_slots(self, inputs: Scene) -> list[Slot]:
         return [
             slot
             for slot, owner in sorted(self.tenure.owners.items())
-            if owner.device == self.me and slot in snapshot.movable
+            if owner.device == self.me and slot in inputs.movable
         ]
 
-    def _places(self, snapshot: Scene) -> dict[Slot, int]:
-        return {slot: self.tenure.term(slot) for slot in self._owned_slots(snapshot)}
+    def _places(self, inputs: Scene) -> dict[Slot, int]:
+        return {slot: self.tenure.term(slot) for slot in self._owned_slots(inputs)}
 
-    def _standby(self, snapshot: Scene) -> tuple[Slot, ...]:
+    def _standby(self, inputs: Scene) -> tuple[Slot, ...]:
         """Return the slots for which this device is a standby, and pulls images."""
-        if not snapshot.can_take:
+        if not inputs.can_take:
             return ()
         holders = {slot: each.device for slot, each in self.tenure.owners.items()}
-        alive = self._candidates(snapshot)
-        key = (holders, alive, snapshot.movable, snapshot.nodes)
+        alive = self._candidates(inputs)
+        key = (holders, alive, inputs.movable, inputs.nodes)
         if key != self._standby_cache[0]:
-            self._standby_cache = (key, self._standby_slots(snapshot, holders, alive))
+            self._standby_cache = (key, self._standby_slots(inputs, holders, alive))
         return self._standby_cache[1]
 
     def _standby_slots(
-        self, snapshot: Scene, holders: Mapping[Slot, str], alive: frozenset[str]
+        self, inputs: Scene, holders: Mapping[Slot, str], alive: frozenset[str]
     ) -> tuple[Slot, ...]:
-        loads = takeover_order.loads(holders, snapshot.movable)
+        loads = takeover_order.loads(holders, inputs.movable)
         slots: list[Slot] = []
         for slot, device in sorted(holders.items()):
-            if device == self.me or slot not in snapshot.movable:
+            if device == self.me or slot not in inputs.movable:
                 continue
             ranking = takeover_order.rank(
-                snapshot.movable[slot], alive - {device}, snapshot.nodes, loads, holders
+                inputs.movable[slot], alive - {device}, inputs.nodes, loads, holders
             )
             if self.me in ranking.order[: takeover_order.STANDBYS]:
                 slots.append(slot)
         return tuple(slots)
 
-    def _claims(self, snapshot: Scene, waits: Mapping[Slot, str]) -> dict[Slot, Claim]:
+    def _claims(self, inputs: Scene, waits: Mapping[Slot, str]) -> dict[Slot, Claim]:
         own_claims: dict[Slot, Claim] = {}
-        for slot in self._owned_slots(snapshot):
-            if snapshot.is_stuck(self.me, slot):
+        for slot in self._owned_slots(inputs):
+            if inputs.is_stuck(self.me, slot):
                 continue  # unclaimed, so the neighbours take it over
-            own = snapshot.own.get(slot, Own())
-            state: ClaimState = "running" if own.is_running else "starting"
-            if not own.is_running and slot in waits:
-                if snapshot.movable[slot].workload.failover != "strict":
+            local = inputs.own.get(slot, Own())
+            state: ClaimState = "running" if local.is_running else "starting"
+            if not local.is_running and slot in waits:
+                if inputs.movable[slot].workload.failover != "strict":
                     continue  # ownership is not confirmed yet
-                if not own.is_prepared:
+                if not local.is_prepared:
                     continue
                 state = "prepared"
             own_claims[slot] = Claim(
                 slot=slot,
                 device=self.me,
                 term=self.tenure.term(slot),
-                version=own.version or snapshot.movable[slot].version,
+                version=local.version or inputs.movable[slot].version,
                 state=state,
-                is_healthy=own.is_healthy,
-                running_for=own.running_for,
-                ended=own.ended,
+                is_healthy=local.is_healthy,
+                running_for=local.running_for,
+                ended=local.ended,
             )
         return own_claims
 
-    def _wake_at(self, snapshot: Scene, now: float) -> float | None:
-        unknown = (p for p in snapshot.view.peers.values() if p.state == "unknown")
+    def _wake_at(self, inputs: Scene, now: float) -> float | None:
+        unknown = (p for p in inputs.view.peers.values() if p.state == "unknown")
         deadlines = (self._unknown_deadline(each) for each in unknown)
         times = [at for at in deadlines if at > now]
         if not self._is_synced:
@@ -483,13 +475,13 @@ class Failover:
         return min(times, default=None)
 
     def _isolation_events(
-        self, snapshot: Scene, brake: takeover_order.Brake, has_orphans: bool
+        self, inputs: Scene, brake: takeover_order.Brake, has_orphans: bool
     ) -> list[Told]:
         is_isolated = brake == "held" and has_orphans
         if is_isolated == self._is_isolated:
             return []
         self._is_isolated = is_isolated
-        reached, site = snapshot.view.reached + 1, len(snapshot.view.peers) + 1
+        reached, site = inputs.view.reached + 1, len(inputs.view.peers) + 1
         if not is_isolated:
             return [
                 Told(kind="brake", subject="site", text="takeovers are allowed again")
@@ -498,24 +490,24 @@ class Failover:
         return [Told(kind="brake", subject="site", text=text)]
 
     def _unschedulable_events(
-        self, snapshot: Scene, slot: Slot, now: float
+        self, inputs: Scene, slot: Slot, now: float
     ) -> list[Told]:
         if self._orphans.get(slot) != now:
             return []
-        holder = self._name(snapshot, self.tenure.holder(slot))
+        holder = self._name(inputs, self.tenure.holder(slot))
         text = (
             f"{holder} is down and no device can take over: {self._unschedulable[slot]}"
         )
         return [Told(kind="homeless", subject=slot, text=text)]
 
     @staticmethod
-    def _is_running(snapshot: Scene, slot: Slot) -> bool:
-        own = snapshot.own.get(slot)
-        return own is not None and own.is_running
+    def _is_running(inputs: Scene, slot: Slot) -> bool:
+        local = inputs.own.get(slot)
+        return local is not None and local.is_running
 
     @staticmethod
-    def _name(snapshot: Scene, device: str) -> str:
-        return name_of(snapshot.view.peers.get(device), device)
+    def _name(inputs: Scene, device: str) -> str:
+        return name_of(inputs.view.peers.get(device), device)
 
 
 def _unschedulable_reason(ranking: Ranking) -> str:

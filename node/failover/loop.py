@@ -350,8 +350,8 @@ class Site:
         """Return whether no movable replica runs here any more."""
         if not self.is_leaving or self.outcome.places:
             return False
-        known = self.failover.tenure.owners
-        return not any(self._local_replica(slot).is_running for slot in known)
+        owners = self.failover.tenure.owners
+        return not any(self._local_replica(slot).is_running for slot in owners)
 
     def _build_input(self, view: View) -> Scene:
         agent, config = self.agent, self.papers

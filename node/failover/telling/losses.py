@@ -18,11 +18,11 @@ from node.failover.scene import Scene, Told
 GONE = frozenset({"dead", "leaving"})
 
 
-def taken(snapshot: Scene, slot: Slot, before: str, term: int, now: float) -> Told:
+def taken(inputs: Scene, slot: Slot, before: str, term: int, now: float) -> Told:
     """Return the event for a takeover; ``before`` is the slot's previous owner."""
-    text = f"taken over in term {term}: {_takeover_cause(snapshot, before)}"
+    text = f"taken over in term {term}: {_takeover_cause(inputs, before)}"
     parts = DeviceParts(term=term)
-    peer = snapshot.view.peers.get(before)
+    peer = inputs.view.peers.get(before)
     if peer is not None:
         parts["peer"] = peer.name
         if peer.state in GONE:
@@ -33,13 +33,13 @@ def taken(snapshot: Scene, slot: Slot, before: str, term: int, now: float) -> To
     return Told(kind="takeover", subject=slot, text=text, parts=parts)
 
 
-def _takeover_cause(snapshot: Scene, device: str) -> str:
+def _takeover_cause(inputs: Scene, device: str) -> str:
     """Return why a slot needs a new owner."""
-    peer = snapshot.view.peers.get(device)
+    peer = inputs.view.peers.get(device)
     if peer is None:
         return f"{device} left"
     if peer.state == "alive":
-        is_drained_now = is_drained(snapshot, device)
+        is_drained_now = is_drained(inputs, device)
         return f"{peer.name} {'is drained' if is_drained_now else 'does not claim it'}"
     why = f" ({peer.reason})" if peer.reason else ""
     return f"{peer.name} is {peer.state}{why}"
