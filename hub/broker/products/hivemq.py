@@ -1,11 +1,13 @@
-"""What HiveMQ is told.
+"""Configuration for HiveMQ.
 
-It leaves all rules to extensions, so ours are the source of a small one, which works in
-every edition. A script compiles it, and puts the keys into the files that Java reads.
+HiveMQ leaves access rules to extensions, so the rules are the source of a small
+extension (``Tutti.java``) that works in every edition. A script compiles it and
+converts the keys into Java key stores.
 """
 
 import shlex
 from collections.abc import Iterator, Mapping
+from pathlib import Path
 
 from hub.broker.mosquitto_config import CA, CERTIFICATE, CRL, KEY, Limits
 from hub.broker.products import grants
@@ -66,85 +68,30 @@ cat >"$into/hivemq-extension.xml" <<END
 </hivemq-extension>
 END
 """
-EXTENSION = """\
-package tutti;
-
-import com.hivemq.extension.sdk.api.ExtensionMain;
-import com.hivemq.extension.sdk.api.auth.SimpleAuthenticator;
-import com.hivemq.extension.sdk.api.auth.parameter.*;
-import com.hivemq.extension.sdk.api.auth.parameter.TopicPermission.*;
-import com.hivemq.extension.sdk.api.packets.auth.*;
-import com.hivemq.extension.sdk.api.parameter.*;
-import com.hivemq.extension.sdk.api.services.Services;
-import com.hivemq.extension.sdk.api.services.builder.Builders;
-import java.io.FileInputStream;
-import java.security.cert.CertificateFactory;
-
-public class Tutti implements ExtensionMain, SimpleAuthenticator {
-  // Who ("" is everybody) may do what, and where.
-  static final String[][] RULES = {
-@RULES@  };
-
-  public void extensionStart(ExtensionStartInput in, ExtensionStartOutput out) {
-    Services.securityRegistry().setAuthenticatorProvider(client -> this);
-  }
-
-  public void extensionStop(ExtensionStopInput in, ExtensionStopOutput out) {}
-
-  public void onConnect(SimpleAuthInput in, SimpleAuthOutput out) {
-    String name = in.getClientInformation().getClientId();
-    if (!isCertified(in, name)) {
-      out.failAuthentication();
-      return;
-    }
-    var allowed = out.getDefaultPermissions();
-    for (String[] rule : RULES) {
-      if (rule[0].isEmpty() || rule[0].equals(name)) {
-        allowed.add(Builders.topicPermission().type(PermissionType.ALLOW)
-            .activity(MqttActivity.valueOf(rule[1]))
-            .topicFilter(rule[2].replace("%u", name)).build());
-      }
-    }
-    allowed.setDefaultBehaviour(DefaultAuthorizationBehaviour.DENY);
-    out.authenticateSuccessfully();
-  }
-
-  static boolean isCertified(SimpleAuthInput in, String name) {
-    try (var list = new FileInputStream("@CRL@")) {
-      var shown = in.getConnectionInformation().getClientTlsInformation()
-          .orElseThrow().getClientCertificate().orElseThrow();
-      var revoked = CertificateFactory.getInstance("X.509").generateCRL(list);
-      return shown.getSubjectX500Principal().getName().equals("CN=" + name)
-          && !revoked.isRevoked(shown);
-    } catch (Exception error) {
-      System.err.println("tutti: cannot check a certificate: " + error);
-      return false;
-    }
-  }
-}
-"""
+EXTENSION = Path(__file__).with_name(RULES)
+"""Java source of the extension, with the placeholders ``@RULES@`` and ``@CRL@``."""
 
 
-def texts(at: Installation) -> Mapping[str, str]:
-    """Return its files by name."""
-    source = EXTENSION.replace("@RULES@", "".join(_rules(at)))
+def texts(broker: Installation) -> Mapping[str, str]:
+    """Return HiveMQ's configuration files by name."""
+    source = EXTENSION.read_text().replace("@RULES@", "".join(_rules(broker)))
     script = INSTALL.format(
-        folder=shlex.quote(str(at.folder)),
-        at=at,
+        folder=shlex.quote(str(broker.folder)),
+        at=broker,
         ca=CA,
         certificate=CERTIFICATE,
         key=KEY,
         rules=RULES,
     )
     return {
-        CONFIG: SETTINGS.format(at=at, limits=Limits()),
-        RULES: source.replace("@CRL@", f"{at.folder}/{CRL}"),
+        CONFIG: SETTINGS.format(at=broker, limits=Limits()),
+        RULES: source.replace("@CRL@", f"{broker.folder}/{CRL}"),
         SCRIPT: script,
     }
 
 
-def _rules(at: Installation) -> Iterator[str]:
-    for each in grants.of(at):
-        for verb, topics in (("SUBSCRIBE", each.reads), ("PUBLISH", each.writes)):
+def _rules(broker: Installation) -> Iterator[str]:
+    for grant in grants.of(broker):
+        for verb, topics in (("SUBSCRIBE", grant.reads), ("PUBLISH", grant.writes)):
             for topic in topics:
-                yield f'    {{"{each.user}", "{verb}", "{topic}"}},\n'
+                yield f'    {{"{grant.user}", "{verb}", "{topic}"}},\n'
