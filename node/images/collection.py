@@ -22,7 +22,7 @@ from node.containers.runtime import Runtime
 from node.desired.agent import Agent
 from node.device import checksum
 from node.device.disk_space import Room
-from node.images import names, needed
+from node.images import needed
 from node.images.needed import Held, Ripe
 from node.images.relay import partial
 
@@ -108,7 +108,7 @@ class Collection(Struct, kw_only=True):
             return
         try:
             self.stock.add(image, pull.image.reference)
-            self.stock.add(image, names.own(pull.image, pull.platform))
+            self.stock.add(image, needed.local_name(pull.image, pull.platform))
         except StoreError as error:  # fetching it matters more than removing it
             self.agent.tell("failed", FILE, str(error))
 

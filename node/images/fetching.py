@@ -13,7 +13,7 @@ from node.containers.actions import Pull
 from node.containers.runtime import FOLDER, Detour, Runtime
 from node.device import disk_space
 from node.device.disk_space import DISK_RESERVE, Room
-from node.images import names, policy, roads
+from node.images import needed, policy, roads
 from node.images.relay import partial
 from node.images.relay.messages import Fetch, Trouble
 from node.images.relay.process import RelayProcess
@@ -143,7 +143,7 @@ class Fetching(Struct, kw_only=True):
             return
         self._check_room(pull, answer.needed)
         try:
-            detour = Detour(answer.source, names.own(pull.image, pull.platform))
+            detour = Detour(answer.source, needed.local_name(pull.image, pull.platform))
             await self.runtime.pull(pull.image, pull.platform, detour)
         except RuntimeFailure as error:
             trouble = self.relay.trouble(order.id)

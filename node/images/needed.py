@@ -15,7 +15,7 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from msgspec import Struct
 
 from edge.documents import Deployment
-from edge.model import ReplicaPlace
+from edge.model import Image, PlatformImage, ReplicaPlace
 from edge.placement import platforms
 from node.containers import container_spec
 from node.containers.replica import Replica
@@ -32,6 +32,8 @@ HURRIED_FOR = 60.0
 neighbours are heard, and with them what may have to run here."""
 NEARLY_FULL = disk_space.DISK_RESERVE + disk_space.UNPACKED * disk_space.UNKNOWN_IMAGE
 """Bytes of disk free below which a common image could not be fetched safely."""
+TAG_MAX = 128  # characters, by the distribution specification
+SHOWN = 12  # characters of a digest, as in all of Podman's lists
 
 
 class Need(Struct, frozen=True, kw_only=True):
@@ -162,3 +164,14 @@ def _images(deployments: Iterable[Deployment], architecture: str) -> Iterator[st
     for deployment in deployments:
         for workload in deployment.workloads:
             yield from platforms.wanted(workload, architecture)
+
+
+def local_name(image: Image, platform: PlatformImage) -> str:
+    """Return the name an image gets here: ``registry/web:1.4-2cf24dba5fb0``.
+
+    Podman gives no digest for a name, and a plain tag might belong to another user of
+    the store. So the tag combines the signed tag with the start of the digest.
+    """
+    digest = platform.manifest.partition(":")[2][:SHOWN]
+    tag = f"{image.tag[: TAG_MAX - SHOWN - 1]}-{digest}" if image.tag else digest
+    return f"{image.reference}:{tag}"

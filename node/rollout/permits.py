@@ -112,13 +112,6 @@ class Switches(Struct, kw_only=True):
         self._wants = dict(wants)
         return is_news
 
-    def may_switch(self, slot: Slot, version: int) -> str:
-        """Return why the copy of a slot must not be stopped yet, "" when it may."""
-        granted = self._granted.get(slot)
-        if granted is not None and granted.version == version:
-            return ""
-        return self.outcome.waits.get(slot, ASKING)
-
     def step(self, around: Around, mail: Iterable[Mail], now: float) -> Permitted:
         """Take in what came; say what may be stopped, and what to tell neighbours."""
         self._follow(around, now)

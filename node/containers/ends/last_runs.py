@@ -4,16 +4,29 @@ Podman's list forgets the exit code as soon as its own repair starts the program
 which may be before anybody looked: then its events know. Each run is asked about once.
 """
 
-from collections.abc import Iterable
+import re
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, NamedTuple
 
 import msgspec
 
 from edge.errors import EdgeError
-from node.containers.ends import endings
+from edge.model import MIB
 from node.containers.podman_api import NOT_FOUND, Call, PodmanApi
 
 DOWN = frozenset({"exited", "stopped"})
+KILLED = 137
+"""128 and SIGKILL: by the kernel, or by somebody on the device."""
+INIT = "podman-init"
+"""Podman's name for the tiny init inside a container."""
+INIT_FAILED = 1
+# What execve(2) fails with, in the words of the C library.
+REASONS = "No such file or directory|Permission denied|Exec format error"
+NOT_STARTED = re.compile(f"failed to exec pid1: ({REASONS})")
+"""What that init (catatonit) writes when it cannot start the program. It writes piece
+by piece: in the log anything may follow without a space."""
+TAIL = 3
+"""Lines of a log in which that stands."""
 
 
 class Run(NamedTuple):
@@ -69,7 +82,7 @@ class LastRuns:
 
     def _over(self, run: Run, known: _Known | None) -> Last:
         if run.exit_code == 0:
-            ending = endings.ending({}, 0)
+            ending = describe_exit({}, 0)
             self._known[run.container] = _Known(pid=0, ending=ending)
             return Last(ending=ending)
         shown = self._shown(run.container)
@@ -114,12 +127,12 @@ class LastRuns:
         return {} if answer.status == NOT_FOUND else dict(answer.json())
 
     def _ending(self, container: str, shown: dict[str, Any], code: int) -> str:
-        if not endings.may_be_the_init(shown, code):
-            return endings.ending(shown, code)
-        query = {"stdout": "true", "stderr": "true", "tail": str(endings.TAIL)}
+        if not may_be_the_init(shown, code):
+            return describe_exit(shown, code)
+        query = {"stdout": "true", "stderr": "true", "tail": str(TAIL)}
         request = Call("GET", f"/containers/{container}/logs", query)
         log = self._api.call(request, missing_is_fine=True).body
-        return endings.ending(shown, code, log.decode("utf-8", "replace"))
+        return describe_exit(shown, code, log.decode("utf-8", "replace"))
 
 
 def _is_repair_pending(shown: dict[str, Any]) -> bool:
@@ -127,3 +140,34 @@ def _is_repair_pending(shown: dict[str, Any]) -> bool:
     policy = shown["HostConfig"]["RestartPolicy"]
     tries = policy["MaximumRetryCount"] if policy["Name"] == "on-failure" else 0
     return bool(shown["RestartCount"] < tries)
+
+
+def may_be_the_init(shown: Mapping[str, Any], code: int) -> bool:
+    """Return whether the init may have ended, and not the program: its log tells."""
+    return code == INIT_FAILED and str(shown.get("Path", "")).endswith(INIT)
+
+
+def describe_exit(shown: Mapping[str, Any], code: int, log: str = "") -> str:
+    """Return how a run ended; ``shown`` is Podman's description of the container."""
+    said = f"ended with exit code {code}"
+    why = ""
+    if may_be_the_init(shown, code):
+        why = _not_started(shown.get("Args") or (), log)
+    elif code == KILLED:
+        state, limits = shown.get("State") or {}, shown.get("HostConfig") or {}
+        is_certain = bool(state.get("OOMKilled"))
+        why = _out_of_memory(int(limits.get("Memory") or 0), is_certain=is_certain)
+    return f"{said}: {why}" if why else said
+
+
+def _not_started(arguments: Sequence[str], log: str) -> str:
+    found = NOT_STARTED.search(log)
+    if found is None:
+        return ""
+    program = next((each for each in arguments if each != "--"), "its program")
+    return f"cannot start {program}: {found[1]}"
+
+
+def _out_of_memory(limit: int, *, is_certain: bool) -> str:
+    words = "out of memory" if is_certain else "killed, most likely out of memory"
+    return f"{words}, its limit is {limit / MIB:.4g} MiB" if limit else words

@@ -9,6 +9,8 @@ import os
 from collections.abc import Callable, Iterator, Mapping
 from pathlib import Path
 
+from msgspec import Struct
+
 from edge.errors import (
     EdgeError,
     RuntimeFailure,
@@ -24,14 +26,73 @@ from node.images.relay import manifest
 from node.images.relay.manifest import FOOTER, Layer
 from node.images.relay.messages import Fetch
 from node.images.relay.partial import PIECE, Partial
-from node.images.relay.patience import MIRROR_SILENCE_MAX, SILENCE_MAX, Patience
-from node.images.relay.progress import MIB, Progress
 
 CHUNK = 64 * 1024
 WORTH_A_WORD = 15.0
 """Seconds of a pause that people are told of: shorter ones are nothing unusual."""
 WORTH_KEEPING = 15.0
 """Seconds after which what comes of a layer is kept on disk: flash wears out."""
+MIB = 1024 * 1024  # `edge.model` has it, and costs this small process a tenth more
+SAY_EVERY = 15.0
+"""Seconds; most pulls are over by then."""
+STEP = 0.1
+"""Part of all bytes that has to have come since the last word."""
+SILENCE_MAX = 900.0
+"""Seconds: a router or a small registry that restarts is back by then."""
+MIRROR_SILENCE_MAX = 60.0
+"""Seconds of a mirror: another place has the same bytes."""
+PAUSE_MAX = 30.0
+ENOUGH = 64 * 1024
+"""Bytes after which a broken line is taken up again at once: less, and a registry that
+breaks off at every word would be asked without end."""
+
+
+class Patience(Struct):
+    """The silence of one line; ``now`` is of a clock that never jumps."""
+
+    heard_at: float
+    silence_max: float = SILENCE_MAX
+    _tries: int = 0
+    _heard: int = 0
+
+    def hear(self, size: int, now: float) -> None:
+        """Note that bytes came."""
+        self.heard_at = now
+        self._heard += size
+        if self._heard >= ENOUGH:
+            self._tries = 0
+
+    def pause(self, now: float, asked: float = 0.0) -> float | None:
+        """Return the seconds until the next try, None when it is time to give up.
+
+        ``asked`` are those that the registry wants at least.
+        """
+        pause = max(asked, min(PAUSE_MAX, 2.0**self._tries - 1))
+        self._tries, self._heard = min(self._tries + 1, 10), 0
+        return pause if now + pause - self.heard_at <= self.silence_max else None
+
+
+class Progress(Struct):
+    """How much of an image came; ``now`` is of a clock that never jumps."""
+
+    total: int
+    said_at: float
+    _came: int = 0
+    _said: int = 0
+
+    def hurry(self) -> None:
+        """Say the next word at once: the last one was that nothing comes."""
+        self._said = -self.total
+        self.said_at -= SAY_EVERY
+
+    def add(self, size: int, now: float) -> str:
+        """Count what came; return "12 of 50 MiB" when it is time for a word, or ""."""
+        self._came += size
+        is_time = now >= self.said_at + SAY_EVERY
+        if not is_time or self._came < self._said + STEP * self.total:
+            return ""
+        self._said, self.said_at = self._came, now
+        return f"{self._came / MIB:.0f} of {self.total / MIB:.0f} MiB"
 
 
 class Source:

@@ -9,7 +9,7 @@ from edge.errors import RuntimeFailure
 from edge.model import MIB
 from node.containers.actions import Pull
 from node.device.disk_space import Room
-from node.images import names
+from node.images import needed
 from node.images.collection import FILE, Collection, Stock
 from node.images.needed import UNUSED_FOR, Ripe
 from node.images.relay import partial
@@ -54,7 +54,7 @@ def test_image_is_ours_when_nobody_brought_it_before(folder: Path) -> None:
     """On disk before it is fetched."""
     made = collection(folder)
     asyncio.run(made.expect(PULL))
-    own = names.own(PULL.image, PULL.platform)
+    own = needed.local_name(PULL.image, PULL.platform)
     assert collection(folder).stock.images == {FIRST: ("r.example/web", own)}
     asyncio.run(made.missed(PULL))
     runtime(made).images.add(FIRST)

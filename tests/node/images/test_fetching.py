@@ -11,7 +11,7 @@ from edge.registry.access import Access
 from node.containers.actions import Pull
 from node.containers.runtime import Detour
 from node.device.disk_space import Room
-from node.images import names
+from node.images import needed
 from node.images.fetching import Fetching
 from node.images.relay.messages import Answered, Fetch, Offer, Trouble
 from tests.support.fake_runtime import FakeRuntime
@@ -74,7 +74,7 @@ def test_podman_reads_from_the_relay() -> None:
     relay = Relay(Offer(id="", source="127.0.0.1:1/tutti/x", needed=MIB))
     made = fetching(relay)
     asyncio.run(made.fetch(PULL))
-    own = names.own(PULL.image, PULL.platform)
+    own = needed.local_name(PULL.image, PULL.platform)
     assert pulls(made) == [Detour("127.0.0.1:1/tutti/x", own)]
     assert not relay.open
     assert relay.kept == f"/state/layers/{PULL.platform.image_id[7:]}"

@@ -3,6 +3,7 @@
 from collections.abc import Mapping
 from typing import Any
 
+import msgspec
 from hypothesis import given
 from hypothesis import strategies as st
 from msgspec import structs
@@ -198,3 +199,22 @@ def test_part_of_an_image_stays_while_somebody_waits_for_the_rest() -> None:
     need = Need(needed=frozenset({FIRST, SECOND}), spare=frozenset({THIRD}))
     assert needed.awaited(need, {SECOND}, WIDE) == {FIRST, THIRD}
     assert needed.awaited(need, (), FULL) == frozenset()
+
+
+def test_name_says_what_was_signed() -> None:
+    """A plain tag might be somebody's own, and would be taken from them."""
+    found = msgspec.structs.replace(image(), tag="1.4")
+    platform = found.platforms[0]
+    digest = platform.manifest.removeprefix("sha256:")[:12]
+    assert needed.local_name(found, platform) == f"{found.reference}:1.4-{digest}"
+
+
+def test_long_tag_is_cut() -> None:
+    """Podman takes 128 characters; the digest is what counts."""
+    found = msgspec.structs.replace(image(), tag="t" * 128)
+    tag = needed.local_name(found, found.platforms[0]).rpartition(":")[2]
+    assert len(tag) == needed.TAG_MAX
+    bare = msgspec.structs.replace(found, tag="")
+    assert needed.local_name(bare, found.platforms[0]).endswith(
+        tag[-13:].replace("-", ":")
+    )

@@ -11,7 +11,6 @@ from netmesh.view import Peer, Roster, RosterEntry, View
 from node.rollout import permit_messages
 from node.rollout.permit_messages import Answer, Ask, Intent
 from node.rollout.permits import (
-    ASKING,
     UNUSED_AGAIN,
     UNUSED_FOR,
     Around,
@@ -79,11 +78,9 @@ def test_device_alone_may_switch_after_one_turn() -> None:
     machine = switches()
     assert machine.want({WEB: NEW})
     assert not machine.want({WEB: NEW})
-    assert machine.may_switch(WEB, NEW) == ASKING
+    assert not machine.outcome.granted
     outcome = machine.step(around({WEB: copy()}), [], NOW)
     assert outcome.granted == {WEB: NEW}
-    assert machine.may_switch(WEB, NEW) == ""
-    assert machine.may_switch(WEB, NEW + 1) != ""
 
 
 def test_copies_of_one_device_are_stopped_one_after_the_other() -> None:
@@ -143,7 +140,6 @@ def test_one_that_is_down_is_overtaken_at_once() -> None:
     machine.step(hangs, [], NOW + 1)
     machine.want({WEB: NEW + 1})
     assert machine.step(hangs, [], NOW + 2).granted == {WEB: NEW + 1}
-    assert machine.may_switch(WEB, NEW + 1) == ""
     well = around({WEB: copy(NEW)})
     assert told(machine.step(well, [], NOW + 3).intents) == Intent(fixed=1, down=1)
 

@@ -11,13 +11,23 @@ import msgspec
 import pytest
 
 from edge.errors import EdgeError, RuntimeFailure, TemporaryError, Unreachable
+from edge.model import MIB
 from edge.registry.access import Access
 from edge.registry.client import Client
 from edge.registry.mirrors import PullSource
 from node.images.relay.messages import Fetch
-from node.images.relay.patience import MIRROR_SILENCE_MAX, SILENCE_MAX
 from node.images.relay.server import RelayServer
-from node.images.relay.source import WORTH_KEEPING, Source
+from node.images.relay.source import (
+    ENOUGH,
+    MIRROR_SILENCE_MAX,
+    PAUSE_MAX,
+    SAY_EVERY,
+    SILENCE_MAX,
+    WORTH_KEEPING,
+    Patience,
+    Progress,
+    Source,
+)
 from tests.support.odd_registry import Asked, Odd, Said, odd
 
 LAYER = os.urandom(200_000)
@@ -273,3 +283,67 @@ def test_a_confined_pull_is_not_sent_to_another_port_of_the_device(status, is_co
                 relay.obey(msgspec.json.encode(order))
                 assert not answers.get(timeout=30).is_locked_out
         assert bool(private.asked) is not is_confined
+
+
+def test_broken_line_is_taken_up_at_once_and_then_less_often() -> None:
+    """Whoever is away is not asked without end."""
+    patience = Patience(0.0)
+    pauses = [patience.pause(0.0) for _ in range(8)]
+    assert pauses == [0.0, 1.0, 3.0, 7.0, 15.0, PAUSE_MAX, PAUSE_MAX, PAUSE_MAX]
+
+
+def test_slow_line_is_never_given_up() -> None:
+    """A byte now and then for a month."""
+    patience, now = Patience(0.0), 0.0
+    while now < 30 * 86400.0:
+        now += SILENCE_MAX - PAUSE_MAX
+        assert patience.pause(now) is not None
+        patience.hear(1, now)
+
+
+def test_silence_is_given_up() -> None:
+    """So that somebody is told."""
+    patience = Patience(100.0)
+    assert patience.pause(100.0 + SILENCE_MAX) is not None
+    assert patience.pause(101.0 + SILENCE_MAX) is None
+
+
+def test_line_that_breaks_at_every_word_is_not_asked_without_pause() -> None:
+    """Only what brings something is worth a new question at once."""
+    patience = Patience(0.0)
+    patience.pause(0.0)
+    patience.hear(1, 0.0)
+    assert patience.pause(0.0)
+    patience.hear(ENOUGH, 0.0)
+    assert patience.pause(0.0) == 0.0
+
+
+def test_registry_that_asks_for_hours_is_given_up_for_now() -> None:
+    """Podman need not wait for it."""
+    assert Patience(0.0).pause(0.0, 21600.0) is None
+    assert Patience(0.0).pause(0.0, 20.0) == 20.0
+
+
+def test_quick_pull_says_nothing() -> None:
+    """It is over before anybody looks."""
+    progress = Progress(50 * MIB, 0.0)
+    assert progress.add(49 * MIB, SAY_EVERY - 1) == ""
+
+
+def test_pull_that_goes_on_says_so() -> None:
+    """The last word was that nothing came."""
+    progress = Progress(50 * MIB, 0.0)
+    assert progress.add(10 * MIB, 60.0)
+    progress.hurry()
+    assert progress.add(1, 60.0) == "10 of 50 MiB"
+    assert progress.add(1, 60.0) == ""
+
+
+def test_slow_pull_says_ten_words_at_most() -> None:
+    """A metered line pays for each."""
+    progress = Progress(50 * MIB, 0.0)
+    said = [progress.add(MIB // 2, 60.0 * minute) for minute in range(100)]
+    words = [each for each in said if each]
+    assert len(words) <= 10
+    assert words[0] == "5 of 50 MiB"
+    assert words[-1] == "50 of 50 MiB"
