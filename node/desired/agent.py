@@ -16,10 +16,9 @@ from edge import __version__, documents, secret_files
 from edge.documents import Report, schemas
 from edge.errors import EdgeError, StoreError
 from edge.events.parts import DeviceParts
-from edge.model import Facts, Failure, Held, Neighbour, ReplicaPlace, ReplicaStatus
-from edge.names import Slot, deployment_of
-from edge.placement import facts_labels
-from edge.trust import Accepted, Known, Ledger, Refused
+from edge.model import Facts, Held, Neighbour, ReplicaPlace, ReplicaStatus
+from edge.names import Slot
+from edge.trust import Ledger
 from node.containers import container_spec
 from node.containers.replica import Replica
 from node.desired import assigned, inventory, wanted
@@ -27,10 +26,9 @@ from node.desired.decide import Beliefs, Decision, SiteWord, decide
 from node.desired.here import Here
 from node.desired.image_ids import ImageIds
 from node.desired.inbox import Intake
+from node.desired.receiver import DocumentReceiver
 from node.device.device import Device
 from node.device.journal import Journal
-from node.rollout import failures
-from node.rollout.crash_loops import CrashLoops
 from node.rollout.fallback import Fallbacks, going_back, kept
 from node.rollout.limits import Law, Places, Standing
 from node.rollout.trial import Findings, Look
@@ -45,6 +43,7 @@ class Agent:
     journal: Journal
     facts: Facts
     intake: Intake = field(init=False)
+    receiver: DocumentReceiver = field(init=False)
     places: dict[str, ReplicaPlace] = field(default_factory=dict)
     revisions: dict[tuple[str, int], documents.Deployment] = field(default_factory=dict)
     site: SiteWord = field(default_factory=SiteWord)
@@ -57,7 +56,6 @@ class Agent:
     _offered: frozenset[str] = frozenset()
     _standing: tuple[int, Facts, Standing] | None = None
     staged: Staged = field(init=False)
-    loops: CrashLoops = field(default_factory=CrashLoops)
     later: Places = field(default_factory=dict)
     """What slots change to when its window opens."""
     switches: Places = field(default_factory=dict)
@@ -66,14 +64,15 @@ class Agent:
     _wanted: tuple[Replica, ...] | None = None
     """What follows from places, revisions, trials and secrets, until they change."""
     _standbys: tuple[Mapping[str, int], tuple[Replica, ...]] | None = None
-    has_missed: bool = False
-    """Whether something arrived that could not be kept, and must be asked for again."""
     clock_set_by: Callable[[], float] = lambda: 0.0
     """By how many seconds the wall clock was set since this was last asked."""
 
     def __post_init__(self) -> None:
         """Take up where the disk says we were."""
         self.intake = Intake(ledger=self.device.ledger)
+        self.receiver = DocumentReceiver(
+            device=self.device, intake=self.intake, emit=self.tell
+        )
         self.image_ids = ImageIds(self.device.store.folder)
         held = self.device.store.read_places()
         self.places = {place.slot: place for place in held}
@@ -103,36 +102,15 @@ class Agent:
     def receive(self, payload: bytes) -> bool:
         """Take a message; return whether anything new is believed."""
         self.look_at_clock()  # it may be set back before anybody looks again
-        received = self.intake.receive(payload, self.device.clock())
-        for refused in received.refused:
-            self.tell("refused", refused.kind or "message", refused.problem)
-        fresh = (*self._lacking(received.ways_back), *received.accepted)
-        try:
-            self.device.store.keep((*fresh, *received.known), self.ledger)
-        except StoreError as error:
-            self._forget(error)
+        result = self.receiver.receive(payload, self.revisions)
+        if result is None:
+            self._recompute()
             return False
-        for accepted in fresh:
-            self._tell_accepted(accepted)
-            # The hub may have sent them before it heard that they went.
-            self.has_missed |= self.device.store.lacks_box(accepted.document)
+        received, has_new = result
         is_news = self.staged.proofs.take(received.evidence, self.ledger.deployments)
-        if fresh or received.known or is_news:
+        if has_new or received.known or is_news:
             self.decide()
-        return bool(fresh) or is_news
-
-    def _lacking(self, ways_back: Iterable[Accepted]) -> list[Accepted]:
-        """Return those that this device does not hold.
-
-        Where the newest version is damaged, nobody knows what it goes back to.
-        """
-        return [
-            each
-            for each in ways_back
-            if isinstance(each.document, documents.Deployment)
-            and each.document.stream not in self.device.store.missing
-            and (each.document.name, each.document.version) not in self.revisions
-        ]
+        return has_new or is_news
 
     def decide(self) -> None:
         """Decide anew what runs here, and remember it before anything acts on it.
@@ -158,7 +136,7 @@ class Agent:
             self.staged.enter(decision.places, self.places, fallbacks)
             self.device.store.write_places(decision.places.values())
         except StoreError as error:
-            self._miss(error)
+            self.receiver.record_store_error(error)
             trials = self.staged.trials
             self._take_up(going_back(decision.places, self.places, trials))
             return
@@ -207,18 +185,18 @@ class Agent:
 
         What had arrived and was not acted on is, then; the rest must be sent again.
         """
-        if not self.has_missed or not self.device.store.has_room():
+        if not self.receiver.needs_resend or not self.device.store.has_room():
             return False
-        self.has_missed = False
+        self.receiver.needs_resend = False
         self.decide()
-        return not self.has_missed
+        return not self.receiver.needs_resend
 
     def look_at_clock(self) -> None:
         """Notice that the wall clock was set: what it made us refuse may be right."""
         if seconds := self.clock_set_by():
             text = f"the clock was set by {seconds:.0f} s"
             self.tell("clock", self.device.name, text)
-            self.has_missed = True
+            self.receiver.needs_resend = True
 
     def standing(self) -> Standing:
         """Return what operators said of this device, and its own facts as labels.
@@ -227,7 +205,9 @@ class Agent:
         """
         kept, ledger = self._standing, self.ledger
         if kept is None or (kept[0], kept[1]) != (ledger.revision, self.facts):
-            kept = (ledger.revision, self.facts, self._look_up())
+            me, name = self.device.identity.device, self.device.name
+            status = assigned.device_status(ledger, me, name, self.facts)
+            kept = (ledger.revision, self.facts, status)
             self._standing = kept
         return kept[2]
 
@@ -242,21 +222,6 @@ class Agent:
         )
         trials, controls = self.staged.trials, self.ledger.controls
         return Fallbacks(trials=trials, controls=controls, law=law)
-
-    def _look_up(self) -> Standing:
-        ledger, device = self.ledger, self.device.identity.device
-        node, word = ledger.nodes.get(device), ledger.word_on(device)
-        return Standing(
-            name=self.device.name,
-            site=word.site if word else "",
-            labels={**(word.labels if word else {}), **facts_labels(self.facts)},
-            scheduling=node.scheduling if node else "active",
-            is_ready=ledger.may_run(device),
-            planned=frozenset(
-                e.slot for e in (ledger.plan.slots if ledger.plan else ())
-            ),
-            is_revoked=ledger.is_revoked(device),
-        )
 
     def version(self, slot: str) -> int:
         """Return the version that runs in a slot of ours, 0 for none."""
@@ -311,7 +276,9 @@ class Agent:
 
     def _replicas(self, places: Iterable[ReplicaPlace]) -> tuple[Replica, ...]:
         proved = self.staged.trials.book.proved
-        found = wanted.replicas(places, self.revisions, self.sealed(), proved)
+        found = wanted.replicas(
+            places, self.revisions, self.device.secret_versions(), proved
+        )
         found = wanted.configured(found, self.standing())
         return self.image_ids.told(found)
 
@@ -334,25 +301,6 @@ class Agent:
         """Give up a version on trial, 0 for whichever is, and go back if it can be."""
         if self.staged.condemn(slot, reason, log, version) is not None:
             self.decide()
-
-    def tell_loop(self, slot: str, version: int, reason: str, log: str) -> None:
-        """Remember for the next report what ends again and again, with its log."""
-        sealed = self.staged.sealed(slot, log)
-        failure = Failure(
-            slot=slot,
-            deployment=deployment_of(slot),
-            version=version,
-            at=max(0.0, self.device.clock()),
-            reason=reason[: failures.REASON_MAX],
-            sealed_log=sealed,
-        )
-        self.loops.add(failure)
-        self.tell("failing", slot, f"revision {version}: {reason}")
-
-    def failures(self) -> tuple[Failure, ...]:
-        """Return which versions fail here, for a report."""
-        on_trial = self.staged.trials.failures()
-        return failures.told((*on_trial, *self.loops.known.values()))
 
     def has_trials(self, place: ReplicaPlace) -> bool:
         """Return whether a rollout judges this version, now or before."""
@@ -399,15 +347,6 @@ class Agent:
             and f"deployment/{place.deployment}" in missing
         }
 
-    def sealed(self) -> Mapping[str, int]:
-        """Return the secrets held for this device, by full name."""
-        me = self.device.identity.device
-        return {
-            name: recipients[me]
-            for name, recipients in self.ledger.secrets.items()
-            if me in recipients
-        }
-
     def open_secrets(self, replica: Replica) -> dict[str, bytes]:
         """Return the plain values of a replica's secrets by short name.
 
@@ -445,7 +384,7 @@ class Agent:
                 schemas.newest(), __version__, (secret_files.FEATURE,)
             ),
             neighbours=tuple(neighbours),
-            failures=self.failures(),
+            failures=self.staged.failures(),
         )
 
     def held(self) -> tuple[Held, ...]:
@@ -465,26 +404,3 @@ class Agent:
             return self.device.store.deployment(name, version)
         except EdgeError:
             return None
-
-    def _tell_accepted(self, accepted: Accepted | Known) -> None:
-        kind = documents.kind_of(type(accepted.document))
-        is_own = inventory.is_own(accepted.document.stream, self.ledger)
-        if kind != "beacon" and is_own:
-            number = ".".join(str(each) for each in accepted.document.counter)
-            self.tell("accepted", accepted.document.stream, f"{kind} {number}")
-
-    def _forget(self, error: StoreError) -> None:
-        """The disk refused: believe only what it holds."""
-        self._miss(error)
-        fresh = Ledger(
-            fleet=self.ledger.fleet, anchor=self.ledger.anchor, me=self.ledger.me
-        )
-        self.device.store.load(fresh)
-        self.ledger.take_over(fresh)
-        self._recompute()
-
-    def _miss(self, error: StoreError) -> None:
-        refused = Refused(reason="not-stored", problem=str(error), kind="store")
-        self.intake.count(refused)
-        self.tell("failed", "store", str(error))
-        self.has_missed = True

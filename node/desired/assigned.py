@@ -22,12 +22,12 @@ import msgspec
 from msgspec import Struct, field
 
 from edge.documents import Assignment, Deployment
-from edge.model import ReplicaPlace
+from edge.model import Facts, ReplicaPlace
 from edge.names import deployment_of, workload_of
-from edge.placement import slot_kinds, volumes
-from edge.trust import Refused
+from edge.placement import facts_labels, slot_kinds, volumes
+from edge.trust import Ledger, Refused
 from node.rollout import limits, versions
-from node.rollout.limits import Law, Places
+from node.rollout.limits import Law, Places, Standing
 
 
 class Share(Struct, frozen=True, kw_only=True):
@@ -226,3 +226,17 @@ def _is_undone(place: ReplicaPlace, newest: Deployment, law: Law) -> bool:
 def _takes_away(place: ReplicaPlace) -> Refused:
     sentence = f"cannot give up {place.slot}: the hub's assignment names no cause"
     return Refused(reason="takes-away", problem=sentence, kind="assignment")
+
+
+def device_status(ledger: Ledger, me: str, name: str, facts: Facts) -> Standing:
+    """Return the device's site, labels and scheduling state, from its trust ledger."""
+    node, word = ledger.nodes.get(me), ledger.word_on(me)
+    return Standing(
+        name=name,
+        site=word.site if word else "",
+        labels={**(word.labels if word else {}), **facts_labels(facts)},
+        scheduling=node.scheduling if node else "active",
+        is_ready=ledger.may_run(me),
+        planned=frozenset(e.slot for e in (ledger.plan.slots if ledger.plan else ())),
+        is_revoked=ledger.is_revoked(me),
+    )

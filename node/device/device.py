@@ -61,6 +61,15 @@ class Device(Struct, frozen=True, kw_only=True):
         """
         return bool(self.name)
 
+    def secret_versions(self) -> dict[str, int]:
+        """Return the version of each secret sealed for this device, by full name."""
+        me = self.identity.device
+        return {
+            name: recipients[me]
+            for name, recipients in self.ledger.secrets.items()
+            if me in recipients
+        }
+
     def open_secret(self, name: str) -> bytes:
         """Return the plain value of a secret by its full name.
 

@@ -264,7 +264,7 @@ class Work(Struct, kw_only=True):
             if not self.agent.has_trials(place)
         }
         looks = [self._look_at(e, plan) for e in plan.statuses if e.slot in without]
-        found = self.agent.loops.look(looks)
+        found = self.agent.staged.loops.look(looks)
         for each in replicas:
             if each.slot in found and each.slot not in self._condemning:
                 self._condemning.add(each.slot)
@@ -273,7 +273,7 @@ class Work(Struct, kw_only=True):
     async def _tell_loop(self, replica: Replica, reason: str) -> None:
         try:
             log = await self._last_lines(replica)
-            self.agent.tell_loop(replica.slot, replica.version, reason, log)
+            self.agent.staged.tell_loop(replica.slot, replica.version, reason, log)
         finally:
             self._condemning.discard(replica.slot)
         self.bell.plan()  # its image may have to be looked at as well

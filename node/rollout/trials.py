@@ -14,12 +14,13 @@ from msgspec.structs import replace
 from edge import sealed_text, trust
 from edge.documents import Deployment
 from edge.errors import EdgeError, StoreError, WireError
-from edge.model import Failure, ReplicaPlace, SealedText
+from edge.model import Failure, SealedText
 from edge.names import deployment_of
 from edge.trust import Ledger
 from node.device.device import Device
-from node.rollout import blue_green, fallback, trial, versions
+from node.rollout import blue_green, failures, fallback, trial, versions
 from node.rollout.blue_green import Elder
+from node.rollout.crash_loops import CrashLoops
 from node.rollout.failures import LastWords
 from node.rollout.fallback import Fallbacks
 from node.rollout.health_reports import Proofs
@@ -38,6 +39,7 @@ class Staged(Struct, kw_only=True):
     tell: Tell
     trials: Trials = field(default_factory=Trials)
     proofs: Proofs = field(default_factory=Proofs)
+    loops: CrashLoops = field(default_factory=CrashLoops)
     _saved: bytes = b""
 
     def load(self) -> None:
@@ -91,15 +93,6 @@ class Staged(Struct, kw_only=True):
         except StoreError as error:
             # Starts of the device are not held against it, failures are.
             self.tell("failed", "store", str(error))
-
-    def going_back(self, places: Places, held: Places) -> dict[str, ReplicaPlace]:
-        """Return what is held, but for slots that leave a version which is bad here."""
-        return {
-            slot: places[slot]
-            if slot in places and self.trials.is_bad(slot, place.version)
-            else place
-            for slot, place in held.items()
-        }
 
     def lost(self, places: Places, revisions: Revisions) -> frozenset[tuple[str, int]]:
         """Return elders whose document was lost: their containers are let be."""
@@ -162,6 +155,25 @@ class Staged(Struct, kw_only=True):
         if failure is not None:
             self._tell_bad(failure)
         return failure
+
+    def tell_loop(self, slot: str, version: int, reason: str, log: str) -> None:
+        """Remember for the next report what ends again and again, with its log."""
+        sealed = self.sealed(slot, log)
+        failure = Failure(
+            slot=slot,
+            deployment=deployment_of(slot),
+            version=version,
+            at=max(0.0, self.device.clock()),
+            reason=reason[: failures.REASON_MAX],
+            sealed_log=sealed,
+        )
+        self.loops.add(failure)
+        self.tell("failing", slot, f"revision {version}: {reason}")
+
+    def failures(self) -> tuple[Failure, ...]:
+        """Return which versions fail here, for a report."""
+        on_trial = self.trials.failures()
+        return failures.told((*on_trial, *self.loops.known.values()))
 
     def is_due(self, later: Places, node: str) -> bool:
         """Return whether one of these changes waits for its window no longer."""

@@ -168,7 +168,7 @@ def test_secrets_go_with_their_deployment_and_come_again_with_the_next(folder):
     who.receive(envelope.bundle([a.signed(a.tombstone("sensor"))]))
     assert not list((folder / "documents").glob("secret+*"))
     assert not [each for each in who.held() if each.stream.startswith("secret/")]
-    assert not who.has_missed
+    assert not who.receiver.needs_resend
     again = a.deployment("sensor", 3, workloads=(workload,))
     place = assigned(who, a.place("sensor/reader.1", 3), seq=2)
     who.receive(envelope.bundle([a.signed(again), place]))
@@ -308,7 +308,7 @@ def test_what_does_not_fit_is_asked_for_again(folder):
     bundle = envelope.bundle([a.signed(a.deployment()), assigned(who, WEB)])
     with full_disk():
         assert not who.receive(bundle)
-        assert (who.replicas(), who.has_missed) == ((), True)
+        assert (who.replicas(), who.receiver.needs_resend) == ((), True)
         assert not who.can_catch_up()
     assert who.can_catch_up()
     who.receive(bundle)
@@ -322,7 +322,7 @@ def test_what_cannot_be_remembered_is_not_acted_on(folder):
     (folder / "share.json").unlink()
     with full_disk():
         again = agent(folder)
-        assert (again.replicas(), again.has_missed) == ((), True)
+        assert (again.replicas(), again.receiver.needs_resend) == ((), True)
         assert again.intake.refusals["store: not-stored"] == 1
     assert again.can_catch_up()
     assert [each.slot for each in again.replicas()] == ["web/web.1"]
@@ -347,7 +347,7 @@ def test_what_comes_while_the_clock_is_wrong_is_asked_for_again(folder):
     steps = iter((1e9, -1e9))
     who.clock_set_by = lambda: next(steps)
     who.receive(envelope.bundle([]))
-    assert who.has_missed
+    assert who.receiver.needs_resend
     assert who.can_catch_up()
     who.look_at_clock()
     assert who.can_catch_up()

@@ -1,0 +1,85 @@
+"""Document intake: verifies received messages and stores the accepted documents.
+
+A document is on disk before the device acts on it. If a write fails, the trust ledger
+is reloaded from disk and the documents are requested again later.
+"""
+
+from collections.abc import Callable, Container, Iterable
+from dataclasses import dataclass
+
+from edge import documents
+from edge.errors import StoreError
+from edge.trust import Accepted, Known, Ledger, Refused
+from node.desired import inventory
+from node.desired.inbox import Intake, Received
+from node.device.device import Device
+
+
+@dataclass(slots=True, kw_only=True)
+class DocumentReceiver:
+    """Verifies and stores documents, and remembers whether any were lost."""
+
+    device: Device
+    intake: Intake
+    emit: Callable[[str, str, str], None]
+    """Records an event: kind, subject, text."""
+    needs_resend: bool = False
+    """Whether a document could not be stored and must be requested again."""
+
+    def receive(
+        self, payload: bytes, revisions: Container[tuple[str, int]]
+    ) -> tuple[Received, bool] | None:
+        """Return a message's verified content and whether it held new documents.
+
+        Returns None if storing failed. ``revisions`` are those the device has already.
+        """
+        received = self.intake.receive(payload, self.device.clock())
+        for refused in received.refused:
+            self.emit("refused", refused.kind or "message", refused.problem)
+        new = (*self._missing(received.ways_back, revisions), *received.accepted)
+        try:
+            self.device.store.keep((*new, *received.known), self.device.ledger)
+        except StoreError as error:
+            self.record_store_error(error)
+            self._reload_ledger()
+            return None
+        for accepted in new:
+            self._emit_accepted(accepted)
+            # The hub may have sent secrets before it learned that they were deleted.
+            self.needs_resend |= self.device.store.lacks_box(accepted.document)
+        return received, bool(new)
+
+    def record_store_error(self, error: StoreError) -> None:
+        """Count and log a failed write, and mark that a resend is needed."""
+        refused = Refused(reason="not-stored", problem=str(error), kind="store")
+        self.intake.count(refused)
+        self.emit("failed", "store", str(error))
+        self.needs_resend = True
+
+    def _missing(
+        self, rollbacks: Iterable[Accepted], revisions: Container[tuple[str, int]]
+    ) -> list[Accepted]:
+        """Return the rollback revisions that this device does not have yet.
+
+        Skips deployments whose newest revision is damaged: their target is unknown.
+        """
+        return [
+            each
+            for each in rollbacks
+            if isinstance(each.document, documents.Deployment)
+            and each.document.stream not in self.device.store.missing
+            and (each.document.name, each.document.version) not in revisions
+        ]
+
+    def _emit_accepted(self, accepted: Accepted | Known) -> None:
+        kind = documents.kind_of(type(accepted.document))
+        is_own = inventory.is_own(accepted.document.stream, self.device.ledger)
+        if kind != "beacon" and is_own:
+            number = ".".join(str(each) for each in accepted.document.counter)
+            self.emit("accepted", accepted.document.stream, f"{kind} {number}")
+
+    def _reload_ledger(self) -> None:
+        ledger = self.device.ledger
+        stored = Ledger(fleet=ledger.fleet, anchor=ledger.anchor, me=ledger.me)
+        self.device.store.load(stored)
+        ledger.take_over(stored)
