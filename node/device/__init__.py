@@ -1,1 +1,1 @@
-"""Open this to change who this device is: identity, disk, clock."""
+"""The device itself: identity keys, state on disk, hardware facts and event log."""

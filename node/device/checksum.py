@@ -1,9 +1,9 @@
-"""A small file that knows whether it is whole: content, then a line with its digest.
+"""Small state files with a SHA-256 trailer line, to detect corruption.
 
-JSON that lost a bit may still be JSON: a counter that says 7 instead of 3 would have a
-device refuse everything up to 7, a time floor in the next century all that is signed
-until then, and another seed makes it another device. A digest is no signature: whoever
-may write this disk may write the digest too.
+JSON with a flipped bit may still parse. A counter of 7 instead of 3 would make the
+device reject every version up to 7, a time floor in the next century would reject
+everything signed until then, and a changed key seed would make it a different device.
+The checksum is not a signature: anyone who can write to the disk can forge it.
 """
 
 import hashlib
@@ -19,14 +19,15 @@ TRAILER = len(LINE) + DIGITS + len(END)
 
 
 def write(path: Path, content: bytes) -> None:
-    """Write durably, as `edge.files.write` does; raises what that raises."""
+    """Write content and checksum durably; raises as `edge.files.write` does."""
     files.write(path, content + _trailer(content))
 
 
 def read(path: Path, *, at_most: int) -> bytes | None:
-    """Return what `write` was given, None where there is no file.
+    """Return the file's content without its checksum, or None if it is missing.
 
-    ``at_most`` is in bytes of content. Raises `StoreError` when a bit of it changed.
+    ``at_most`` limits the content, in bytes. Raises `StoreError` on a checksum
+    mismatch.
     """
     data = files.read(path, at_most=at_most + TRAILER)
     if data is None:

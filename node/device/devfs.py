@@ -1,7 +1,7 @@
-"""What is in this machine's /dev: the names that are told, and what is behind a name.
+"""Lists, resolves and watches the host's character devices in /dev.
 
-Our unit has a /dev of its own without any device. It sees the machine's beside it,
-where it can read names and owners, and open nothing.
+The daemon's systemd unit has a private, empty /dev. The host's /dev is mounted next to
+it, where the daemon can read names and owners but cannot open devices.
 """
 
 import os
@@ -19,93 +19,93 @@ from node.device.passthrough import Found, Node
 
 DEV = "/dev"
 SHOWN = Path("/run/tutti-dev")
-"""Where the unit file shows the machine's own /dev."""
+"""Where the systemd unit mounts the host's /dev."""
 ALIASES = frozenset({"block", "char", "disk"})
-"""Folders of /dev with more names of disks, and with numbers for names."""
+"""Folders in /dev that only hold aliases of disks, or names made of device numbers."""
 Names = dict[str, int]
-"""Name → device number (makedev(3)), which changes when a stick is plugged in anew."""
+"""Name → device number (makedev(3)), which can change when a device is replugged."""
 
 
 def folder() -> Path:
-    """Return where the machine's devices can be seen from here."""
+    """Return the path at which this process sees the host's /dev."""
     return SHOWN if SHOWN.is_dir() else Path(DEV)
 
 
 def names(root: Path) -> Names:
-    """Return the names of character devices, and of folders of them.
+    """Return the host's character devices and the folders that contain them.
 
-    But for those that every machine has. ``root`` is what `folder` returns.
+    Omits devices that every machine has. ``root`` comes from `host_dev_folder`.
     """
-    found: Names = {}
+    numbers: Names = {}
     for path in _folders(str(root)):
         for entry in _entries(path):
-            name = _shown(entry.path, root)
+            name = _host_path(entry.path, root)
             if EVERYWHERE.fullmatch(name) or entry.is_dir():
                 continue
             number = _number(entry)
             if number is None:
                 continue
-            found[name] = number
+            numbers[name] = number
             if not entry.is_symlink():
-                found |= dict.fromkeys(_folders_of(name), 0)
-    return found
+                numbers |= dict.fromkeys(_parent_folders(name), 0)
+    return numbers
 
 
 def find(name: str, root: Path) -> Found | None:
-    """Return what is behind a name, None if nothing is.
+    """Resolve a path in /dev to its device nodes; return None if it is missing.
 
-    Raises `ConfigError` for what no container gets.
+    Raises `ConfigError` if the path is not a character device or a folder of them.
     """
     path = (root / name.removeprefix(f"{DEV}/")).resolve()
     is_folder = path.is_dir()
     nodes = tuple(_nodes(sorted(path.rglob("*")) if is_folder else [path]))
     if nodes:
-        return Found(path=_shown(str(path), root), nodes=nodes, is_folder=is_folder)
+        return Found(path=_host_path(str(path), root), nodes=nodes, is_folder=is_folder)
     if path.exists():
-        problem = f"cannot give {name} to a container: it is no character device"
+        problem = f"cannot pass {name} to a container: not a character device"
         raise ConfigError(f"{problem}; mount it, and name its folder in `volumes`")
     return None
 
 
 def given(workload: Workload) -> dict[str, Found | None]:
-    """Return the devices of a workload as `known` does; a guest gets KVM if it can."""
+    """Resolve a workload's devices; a virtual machine gets KVM if the host has it."""
     if workload.disk is None:
         return known(workload.devices)
-    return {name: found for name, found in known([KVM]).items() if found}
+    return {name: device for name, device in known([KVM]).items() if device}
 
 
-def known(words: Iterable[str]) -> dict[str, Found | None]:
-    """Return what is behind each word of `edge.model.Workload.devices` now.
+def known(entries: Iterable[str]) -> dict[str, Found | None]:
+    """Resolve each entry of `edge.model.Workload.devices` to its device nodes.
 
-    Raises `ConfigError` for what no container gets.
+    Raises `ConfigError` for a path that cannot be passed to a container.
     """
     root = folder()
-    return {word: find(devices.read(word).source, root) for word in words}
+    return {entry: find(devices.read(entry).source, root) for entry in entries}
 
 
-def have_moved(then: str) -> bool:
-    """Return whether names stand for other devices than `passthrough.numbers` said."""
-    names = passthrough.names(then)
+def have_moved(label: str) -> bool:
+    """Return whether the device numbers in a container's label are out of date."""
+    names = passthrough.names(label)
     return bool(names) and passthrough.have_moved(
-        then, passthrough.numbers(known(names))
+        label, passthrough.numbers(known(names))
     )
 
 
 class DeviceWatch:
-    """Notices what was plugged in or out, for the price of looking at a few folders."""
+    """Detects hotplugged devices cheaply, by polling folder modification times."""
 
     def __init__(self, root: Path) -> None:
-        """Remember what is there; ``root`` is what `folder` returns."""
+        """Take a first snapshot; ``root`` comes from `host_dev_folder`."""
         self.root = root
         self._times: dict[str, int] = {}
         self._names: Names = {}
         self.has_news()
 
     def has_news(self) -> bool:
-        """Return whether a name came, went, or stands for another device."""
-        if self._times and all(_time(path) == at for path, at in self._times.items()):
+        """Return whether a device was added, removed or renumbered since last time."""
+        if self._times and all(_mtime(path) == at for path, at in self._times.items()):
             return False
-        self._times = {path: _time(path) for path in _folders(str(self.root))}
+        self._times = {path: _mtime(path) for path in _folders(str(self.root))}
         before, self._names = self._names, names(self.root)
         return before != self._names
 
@@ -119,22 +119,22 @@ def _folders(path: str) -> Iterator[str]:
             yield from _folders(entry.path)
 
 
-def _folders_of(name: str) -> Iterator[str]:
-    """Yield ``/dev/bus/usb`` and ``/dev/bus`` for what is in the first."""
+def _parent_folders(name: str) -> Iterator[str]:
+    """Yield the parent folders of a device: ``/dev/bus/usb``, then ``/dev/bus``."""
     while (name := name.rpartition("/")[0]) != DEV:
         yield name
 
 
 def _entries(path: str) -> tuple[os.DirEntry[str], ...]:
     try:
-        with os.scandir(path) as found:
-            return tuple(found)
-    except OSError:  # it went, with the last device in it
+        with os.scandir(path) as entries:
+            return tuple(entries)
+    except OSError:  # removed together with its last device
         return ()
 
 
-def _time(path: str) -> int:
-    """Return when a folder last got or lost a name, 0 if it is gone."""
+def _mtime(path: str) -> int:
+    """Return a folder's modification time in nanoseconds, or 0 if it is gone."""
     try:
         return Path(path).stat().st_mtime_ns
     except OSError:
@@ -143,26 +143,26 @@ def _time(path: str) -> int:
 
 def _number(entry: os.DirEntry[str]) -> int | None:
     try:
-        found = entry.stat()
-    except OSError:  # a link to what was unplugged
+        status = entry.stat()
+    except OSError:  # a dangling link to an unplugged device
         return None
-    return found.st_rdev if stat.S_ISCHR(found.st_mode) else None
+    return status.st_rdev if stat.S_ISCHR(status.st_mode) else None
 
 
 def _nodes(paths: Iterable[Path]) -> Iterator[Node]:
     for path in paths:
         try:
-            found = path.lstat()
+            status = path.lstat()
         except OSError:
             continue
-        if stat.S_ISCHR(found.st_mode):
+        if stat.S_ISCHR(status.st_mode):
             yield Node(
-                major=os.major(found.st_rdev),
-                minor=os.minor(found.st_rdev),
-                group=found.st_gid if found.st_mode & stat.S_IRWXG else 0,
+                major=os.major(status.st_rdev),
+                minor=os.minor(status.st_rdev),
+                group=status.st_gid if status.st_mode & stat.S_IRWXG else 0,
             )
 
 
-def _shown(path: str, root: Path) -> str:
-    """Return the name by which everybody else knows a path."""
+def _host_path(path: str, root: Path) -> str:
+    """Translate a path below ``root`` to its path in the host's /dev."""
     return f"{DEV}{path.removeprefix(str(root))}"

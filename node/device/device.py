@@ -1,7 +1,7 @@
-"""This device as it stands on its disk: keys, documents, what is believed.
+"""Opens a device's state folder: its keys, stored documents and trust ledger.
 
-`open_device` is the first thing every command does; it makes the keys on the very first
-start and judges every stored document again on all others.
+Every command starts with `open_device`. It generates the keys on the first start, and
+verifies every stored document again on later starts.
 """
 
 import fcntl
@@ -29,18 +29,18 @@ ANCHOR_MAX = 1024  # bytes: a fleet's name and a fingerprint
 CERTIFICATE = "certificate.pem"
 KEYS = "keys.json"
 FORMAT = 1
-"""How the state folder is stored (`edge.files.check_format`)."""
+"""The format version of the state folder (`edge.files.check_format`)."""
 Clock = Callable[[], float]
 
 
 class Device(Struct, frozen=True, kw_only=True):
-    """What a device is: keys, disk, what it believes, and its wall clock."""
+    """This device's keys, state store, trust ledger and wall clock."""
 
     identity: Identity
     store: Store
     ledger: Ledger
     clock: Clock
-    """Seconds since the epoch; may say 1970."""
+    """Returns seconds since the epoch; an unset clock may report 1970."""
 
     @property
     def name(self) -> str:
@@ -50,14 +50,14 @@ class Device(Struct, frozen=True, kw_only=True):
 
     @property
     def certificate(self) -> Path:
-        """Return where the client certificate is."""
+        """Return the path of the TLS client certificate."""
         return self.store.folder / CERTIFICATE
 
     @property
     def is_enrolled(self) -> bool:
-        """Return whether this device is a member.
+        """Return whether this device is a member of a fleet.
 
-        Its certificate was stored before; one that was lost is issued again.
+        The certificate is stored before the membership; a lost one is reissued.
         """
         return bool(self.name)
 
@@ -71,9 +71,9 @@ class Device(Struct, frozen=True, kw_only=True):
         }
 
     def open_secret(self, name: str) -> bytes:
-        """Return the plain value of a secret by its full name.
+        """Decrypt a secret, given its full name.
 
-        Raises `TrustError` when it is not here, or not what its outside says.
+        Raises `TrustError` if it is missing or its content does not match its header.
         """
         me = self.identity
         document = self.store.document(f"secret/{name}/{me.device}")
@@ -85,29 +85,29 @@ class Device(Struct, frozen=True, kw_only=True):
     def registry_access(
         self, image: str, scopes: Collection[str] = ()
     ) -> Access | None:
-        """Return how operators let this device fetch an image, None if they did not.
+        """Return the registry login and settings for an image, or None if none are set.
 
-        ``image`` as it is signed: ``registry.example:5000/shop/till``. ``scopes`` are
-        those of the deployments that use it.
+        ``image`` is the signed reference: ``registry.example:5000/shop/till``.
+        ``scopes`` are the scopes of the deployments that use it.
         """
         return access.chosen_for(image, scopes, self._access, self._login_scope)
 
-    def _login_scope(self, place: str) -> str:
-        stream = f"secret/{access.secret_name(place)}/{self.identity.device}"
+    def _login_scope(self, registry: str) -> str:
+        stream = f"secret/{access.secret_name(registry)}/{self.identity.device}"
         return self.ledger.owner(stream) or ""
 
-    def _access(self, place: str) -> Access | None:
+    def _access(self, registry: str) -> Access | None:
         try:
-            return access.decode(self.open_secret(access.secret_name(place)))
+            return access.decode(self.open_secret(access.secret_name(registry)))
         except (TrustError, WireError):
             return None
 
     def judge_peer(self, certificate: object) -> None:
-        """Judge a server's certificate by the floor; raise `TrustError`.
+        """Check a server's certificate against the time floor; raise `TrustError`.
 
-        Not by our clock: a board whose clock chip lost its battery may say 1970 or
-        2100, and would be cut off from all who could help it. What a server says is
-        signed, or nobody believes it.
+        The wall clock is not used: with a dead RTC battery it may report 1970 or 2100,
+        which would cut the device off from the hub. This is safe because the device
+        only trusts signed documents.
         """
         if isinstance(certificate, dict):
             tls.check_validity(certificate, self.ledger.floor, self.ledger.floor)
@@ -116,21 +116,21 @@ class Device(Struct, frozen=True, kw_only=True):
 def open_device(
     settings: Settings, join: JoinFile | None, random: Random, clock: Clock
 ) -> Device:
-    """Return the device in the state folder; with a join file it may be a new one.
+    """Open the device's state folder; with a join file, initialise it if it is new.
 
-    Raises `Damaged` when what says who it is means nothing any more, and another
-    `StoreError`, before anything is written, when a newer release left it.
+    Raises `Damaged` if the device's identity is corrupt. Raises `StoreError`, before
+    writing anything, if the folder was written by a newer release.
     """
     folder = settings.state
     if is_member(folder) and not _anchor(folder)[0]:
-        problem = f"cannot use {folder}: this device forgot which fleet it is in"
-        advice = "restore its anchor, or move the folder aside and enrol anew"
+        problem = f"cannot use {folder}: the record of this device's fleet is damaged"
+        advice = "restore the file `anchor`, or move the folder aside and enrol again"
         raise Damaged(f"{problem}; {advice}")
     if join is not None:
-        _remember_anchor(folder, join)
+        _pin_fleet(folder, join)
     fleet, root = _anchor(folder)
     if not fleet:
-        problem = f"cannot open {folder}: this device belongs to no fleet yet"
+        problem = f"cannot open {folder}: this device has not joined a fleet yet"
         raise ConfigError(f"{problem}; run it with --join FILE once")
     keys = identity.load(folder / KEYS) or identity.create(folder / KEYS, random)
     ledger = Ledger(fleet=fleet, anchor=root, me=keys.device)
@@ -151,45 +151,45 @@ def fleet(folder: Path) -> str:
 
 @contextmanager
 def locked(folder: Path) -> Iterator[None]:
-    """Hold the state folder alone; two daemons on one device would undo each other."""
+    """Lock the state folder, so that only one daemon uses it at a time."""
     folder.mkdir(mode=files.PRIVATE_FOLDER, parents=True, exist_ok=True)
     descriptor = os.open(folder, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
     try:
         fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
         yield
     except BlockingIOError as error:
-        problem = f"cannot use {folder}: another edge-node runs on it; end that first"
+        problem = f"cannot use {folder}: another edge-node is using it; stop it first"
         raise ConfigError(problem) from error
     finally:
         os.close(descriptor)
 
 
 def _anchor(folder: Path) -> tuple[str, str]:
-    """Return the fleet and its root's fingerprint, twice "" where a file says neither.
+    """Return the pinned fleet and root fingerprint, or ("", "") if they are invalid.
 
-    A worn block of flash is rarely empty: it comes back as zeros, or as anything.
-    Whatever is done with a state folder begins here, so here a newer one is refused.
+    Worn flash can return zeros or garbage. Every use of a state folder starts here, so
+    this is also where a newer folder format is refused.
     """
     files.check_format(folder, FORMAT, "edge-node")
     content = files.read(folder / ANCHOR, at_most=ANCHOR_MAX) or b""
     fleet, _, root = content.decode("ascii", "replace").strip().partition(" ")
-    is_whole = names.is_name(fleet) and DIGEST.fullmatch(root)
-    return (fleet, root) if is_whole else ("", "")
+    is_valid = names.is_name(fleet) and DIGEST.fullmatch(root)
+    return (fleet, root) if is_valid else ("", "")
 
 
 def is_member(folder: Path) -> bool:
-    """Return whether a fleet took the device in; its documents may be damaged."""
+    """Return whether the device has enrolled, even if its documents are damaged."""
     has_document = any((folder / "documents").glob("member+*"))
     return has_document or (folder / CERTIFICATE).exists()
 
 
-def _remember_anchor(folder: Path, join: JoinFile) -> None:
+def _pin_fleet(folder: Path, join: JoinFile) -> None:
     """Pin the join file's fleet; once enrolled, no join file changes that."""
-    held, offered = _anchor(folder), (join.fleet, join.root)
+    pinned, offered = _anchor(folder), (join.fleet, join.root)
     if not is_member(folder):
-        if held != offered:
+        if pinned != offered:
             files.write(folder / ANCHOR, f"{join.fleet} {join.root}\n".encode())
         return
-    if held[0] != join.fleet:
-        problem = f"cannot join fleet {join.fleet!r}: this device is in {held[0]!r}"
+    if pinned[0] != join.fleet:
+        problem = f"cannot join fleet {join.fleet!r}: this device is in {pinned[0]!r}"
         raise ConfigError(f"{problem}; move {folder} aside to start over")

@@ -1,8 +1,8 @@
-"""Decides whether this device has room for an image, before anything is fetched.
+"""Checks that there is enough disk and memory before an image is pulled.
 
-A pull that fills the disk breaks more than itself: Podman's database, the logs, our own
-state. So some is always left free. The size of an image is unknown until its registry
-was asked; then a common size is assumed.
+A pull that fills the disk also breaks Podman's database, the logs and the daemon's
+state, so a reserve is always kept free. Until the registry reports an image's size, a
+typical size is assumed.
 """
 
 from msgspec import Struct
@@ -10,17 +10,17 @@ from msgspec import Struct
 from edge.model import MIB, Image, Workload
 
 DISK_RESERVE = 64 * MIB
-"""Bytes always left: Podman's database and every container's log still fit."""
+"""Bytes kept free for Podman's database and the container logs."""
 UNKNOWN_IMAGE = 64 * MIB
 """Bytes assumed for an image of unknown size."""
 UNPACKED = 3
-"""Times its compressed size an image takes: the layers fetched, then unpacked."""
+"""Peak disk use of a pull (downloaded plus unpacked layers) per compressed byte."""
 MEMORY_RESERVE = 32 * MIB
-"""Bytes of memory that unpacking layers needs beside what runs."""
+"""Bytes of free memory needed to unpack layers."""
 
 
 class Room(Struct, frozen=True, kw_only=True):
-    """What this device has left, in bytes."""
+    """The device's free and total disk and memory, in bytes."""
 
     disk_free: int
     memory_total: int
@@ -29,53 +29,53 @@ class Room(Struct, frozen=True, kw_only=True):
 
 
 def problem(
-    room: Room,
+    space: Room,
     workload: Workload,
     needed: int = UNKNOWN_IMAGE,
     image: Image | None = None,
 ) -> str:
-    """Return why ``workload`` must not be fetched now, "" if it may.
+    """Return why the image of ``workload`` cannot be pulled now, or "" if it can.
 
-    ``needed`` is what its image takes, or ``image`` of several. A memory limit may
-    exceed what is free at this moment (the old revision still runs, and gives its own
-    back), never what the device has.
+    ``needed`` is the disk space for its image, or for ``image`` if it has several. The
+    memory limit may exceed the currently free memory, because the old revision releases
+    its share, but not the device's total.
     """
     image = image or workload.image
-    if short := shortage(room, image, needed):
-        return short
-    if workload.resources.memory > room.memory_total:
+    if disk_problem := shortage(space, image, needed):
+        return disk_problem
+    if workload.resources.memory > space.memory_total:
         return (
-            f"cannot run {workload.name}: it may use "
+            f"cannot run {workload.name}: its limit is "
             f"{_mib(workload.resources.memory)} of memory and this device has "
-            f"{_mib(room.memory_total)}; lower resources.memory"
+            f"{_mib(space.memory_total)}; lower resources.memory"
         )
-    if room.memory_available < MEMORY_RESERVE:
+    if space.memory_available < MEMORY_RESERVE:
         return (
-            f"cannot fetch {image.reference}: {_mib(room.memory_available)} "
+            f"cannot pull {image.reference}: {_mib(space.memory_available)} "
             f"of memory are free and {_mib(MEMORY_RESERVE)} are needed to unpack it"
         )
     return ""
 
 
-def shortage(room: Room, image: Image, needed: int) -> str:
-    """Return why there is no room for an image that takes ``needed`` bytes, or ""."""
-    if room.disk_free >= DISK_RESERVE + needed:
+def shortage(space: Room, image: Image, needed: int) -> str:
+    """Return an error message if ``needed`` bytes do not fit on the disk, or ""."""
+    if space.disk_free >= DISK_RESERVE + needed:
         return ""
     return (
-        f"cannot fetch {image.reference}: it takes {_mib(needed)} of disk until it is "
-        f"unpacked, {_mib(room.disk_free)} are free and {_mib(DISK_RESERVE)} stay "
-        "free; remove images that are not used, or use a larger disk"
+        f"cannot pull {image.reference}: it needs {_mib(needed)} of disk to unpack, "
+        f"{_mib(space.disk_free)} are free and {_mib(DISK_RESERVE)} are reserved; "
+        "remove unused images, or use a larger disk"
     )
 
 
 def fullness(free: int, total: int) -> str:
-    """Return what it means that a device's disk is full, "" while there is room.
+    """Return a warning if the disk is full, or "" if it is not.
 
-    A device that does not know its disk has a ``total`` of 0.
+    A ``total`` of 0 means that the disk size is unknown.
     """
     if not total or free >= DISK_RESERVE:
         return ""
-    return f"its disk is full, {_mib(free)} are free: it fetches no image"
+    return f"its disk is full ({_mib(free)} free), so it cannot pull images"
 
 
 def _mib(size: int) -> str:

@@ -1,37 +1,37 @@
-"""What Podman cannot do here, by what it says of itself, and what helps."""
+"""Preflight checks of the Podman installation, based on its ``/info`` response."""
 
 from collections.abc import Callable, Mapping
 from typing import Any
 
 NFTABLES_SINCE = 5
-"""Podman's first version whose network program needs no iptables."""
+"""The first major version of Podman whose network backend works without iptables."""
 Has = Callable[[str], object]
-"""Whether this machine has a program."""
+"""Returns a true value if the named program is installed."""
 
 
-def trouble(info: Mapping[str, Any], architecture: str, has: Has) -> str:
-    """Return why containers would fail, "" where they would not.
+def trouble(info: Mapping[str, Any], architecture: str, is_installed: Has) -> str:
+    """Return why Podman cannot run containers here, or "" if it can.
 
-    ``info`` is Podman's answer to ``/info``, ``architecture`` our own as OCI spells it.
+    ``info`` is Podman's ``/info`` response; ``architecture`` is the daemon's OCI name.
     """
     host = info.get("host") or {}
-    made_for = str(host.get("arch") or "")
-    if made_for and made_for != architecture.partition("/")[0]:
-        problem = f"cannot run containers: Podman is made for {made_for}"
-        return f"{problem}, edge-node for {architecture}; install both for one"
+    podman_arch = str(host.get("arch") or "")
+    if podman_arch and podman_arch != architecture.partition("/")[0]:
+        problem = f"cannot run containers: Podman is built for {podman_arch}"
+        return f"{problem}, edge-node for {architecture}; install matching builds"
     version = str((info.get("version") or {}).get("Version") or "")
-    major = int(found) if (found := version.partition(".")[0]).isdigit() else 0
+    major = int(digits) if (digits := version.partition(".")[0]).isdigit() else 0
     is_netavark = host.get("networkBackend") == "netavark"
-    if is_netavark and 0 < major < NFTABLES_SINCE and not has("iptables"):
-        problem = "cannot give containers a network: there is no program iptables"
+    if is_netavark and 0 < major < NFTABLES_SINCE and not is_installed("iptables"):
+        problem = "cannot set up container networking: iptables was not found"
         return f"{problem}; install the package iptables"
     return ""
 
 
 def weakness(info: Mapping[str, Any]) -> str:
-    """Return what is not as signed though containers run, "" for nothing."""
+    """Return a warning if Podman runs rootless, or "" if it does not."""
     security = (info.get("host") or {}).get("security") or {}
     if not security.get("rootless"):
         return ""
-    problem = "Podman runs without root's rights: its containers have users of their"
-    return f"{problem} own, and cannot read secrets; set `podman` to root's socket"
+    problem = "Podman runs rootless: its containers have remapped users and cannot"
+    return f"{problem} read secrets; set `podman` to root's socket"

@@ -1,7 +1,7 @@
-"""What this device is, as it says itself: labels under ``fact.``, and room for images.
+"""Collects the device's facts (the ``fact.`` labels) and its free disk and memory.
 
-Read from /proc, /sys and statvfs; what the hardware does not tell is left out. Nothing
-here is proof of anything: facts never select secrets.
+Facts come from /proc, /sys and statvfs; unavailable ones are omitted. They are
+self-reported, so they never decide which device receives a secret.
 """
 
 import os
@@ -29,14 +29,13 @@ ARCHITECTURES = {
     "ppc64le": "ppc64le",
     "s390x": "s390x",
 }
-"""What uname(2) calls a machine → what OCI images call it, with the variant where one
-cannot run the other's programs (as `edge.ctl.registry` signs it)."""
+"""uname(2) machine → OCI architecture and variant, as `edge.ctl.registry` signs it."""
 OF_32_BITS = {"arm64": "arm/v7", "amd64": "386"}
-"""Architecture of a kernel → that of a 32-bit system on it."""
+"""Architecture of a 64-bit kernel → that of a 32-bit userland on it."""
 WIDEST_32 = 2**31 - 1
 KIB = 1024
 HERE = Path("/")
-DEVICES_MAX = 256  # what a document carries; a device with more has a driver at fault
+DEVICES_MAX = 256  # the limit of a report; more than that suggests a faulty driver
 LISTEN, UDP_BOUND = "0A", "07"  # states in /proc/net/tcp and udp (net/tcp_states.h)
 SOCKET_TABLES: tuple[tuple[str, Protocol, str], ...] = (
     ("tcp", "tcp", LISTEN),
@@ -46,29 +45,29 @@ SOCKET_TABLES: tuple[tuple[str, Protocol, str], ...] = (
 )
 PORTS_MAX = 1024
 DISK_NEWS = 0.1
-"""Part of the free disk that has to come or go before it is told."""
-LOOPBACK_4 = 127  # the first byte of all its addresses
+"""Fraction by which the free disk space must change before it is reported."""
+LOOPBACK_4 = 127  # the first byte of every IPv4 loopback address
 LOOPBACK_6 = "00000000000000000000000001000000"  # as /proc/net writes ::1
 IPV4 = 4  # bytes of an address
 FIRST_EPHEMERAL = 32_768
-"""Above it are UDP sockets of clients, and programs that took any port (ip(7))."""
+"""Ports from here on belong to UDP clients and automatically bound sockets (ip(7))."""
 
 
 def architecture(machine: str | None = None, widest: int = sys.maxsize) -> str:
-    """Return the architecture that runs here as OCI spells it: ``arm64``.
+    """Return this device's OCI architecture, such as ``arm64``.
 
-    ``widest`` is Python's largest index: a 64-bit kernel may run a 32-bit system, as
-    Raspberry Pi OS has it, and then Podman and images are of that as well.
+    ``maxsize`` detects a 32-bit userland on a 64-bit kernel, as in Raspberry Pi OS.
+    Podman and its images are then 32-bit too.
     """
-    word = machine or os.uname().machine
-    known = ARCHITECTURES.get(word, word)
-    return known if widest > WIDEST_32 else OF_32_BITS.get(known, known)
+    uname = machine or os.uname().machine
+    oci_name = ARCHITECTURES.get(uname, uname)
+    return oci_name if widest > WIDEST_32 else OF_32_BITS.get(oci_name, oci_name)
 
 
 def read(store: Path, ours: Iterable[Port] = ()) -> Facts:
-    """Return the facts of this device; ``ours`` are host ports of our own containers.
+    """Collect this device's facts; ``own_ports`` are published by Tutti containers.
 
-    ``store`` is where images are kept. Raises `RuntimeFailure` if that is unreadable.
+    ``store`` is Podman's image folder. Raises `RuntimeFailure` if it is unreadable.
     """
     space = room(store)
     listed = hardware.devices(HERE)[:DEVICES_MAX]
@@ -90,21 +89,21 @@ def read(store: Path, ours: Iterable[Port] = ()) -> Facts:
 
 
 def settled(before: Facts, now: Facts) -> Facts:
-    """Return ``now`` without what changes all the time and tells nothing.
+    """Return the new facts, but keep the old free disk space if it barely changed.
 
-    The hub thinks anew when facts changed; some bytes of log are no reason.
+    The hub re-evaluates placement when facts change; log growth should not cause that.
     """
-    is_much = abs(now.disk - before.disk) > DISK_NEWS * before.disk
-    return now if is_much else msgspec.structs.replace(now, disk=before.disk)
+    is_significant = abs(now.disk - before.disk) > DISK_NEWS * before.disk
+    return now if is_significant else msgspec.structs.replace(now, disk=before.disk)
 
 
 def room(store: Path) -> Room:
-    """Return what is left of disk and memory; raise `RuntimeFailure` if unreadable."""
+    """Return the free disk and memory; raise `RuntimeFailure` if unreadable."""
     try:
         disk = os.statvfs(store)
         meminfo = Path("/proc/meminfo").read_text(encoding="ascii")
     except OSError as error:
-        problem = f"cannot see what space is left in {store}: {error.strerror}"
+        problem = f"cannot read the free space of {store}: {error.strerror}"
         raise RuntimeFailure(problem) from error
     memory = parse_meminfo(meminfo)
     return Room(
@@ -116,37 +115,37 @@ def room(store: Path) -> Room:
 
 
 def parse_meminfo(text: str) -> dict[str, int]:
-    """Return the figures of /proc/meminfo in bytes."""
+    """Parse /proc/meminfo into values in bytes."""
     lines = [line.split() for line in text.splitlines()]
     return {words[0].rstrip(":"): int(words[1]) * KIB for words in lines if words}
 
 
 def parse_sockets(text: str, state: str) -> set[tuple[int, str]]:
-    """Return ports and addresses of sockets in a table such as /proc/net/tcp.
+    """Return the port and address of each socket in a table such as /proc/net/tcp.
 
-    The address is "" for one that others can reach, whichever it is: who asks for a
-    port mostly asks for it at all addresses, and then any holder is in the way.
+    Any non-loopback address is returned as "": workloads usually bind all addresses, so
+    any listener on the port conflicts.
     """
-    found = set()
+    sockets = set()
     for line in text.splitlines()[1:]:
         words = line.split()
         address, _, port = words[1].rpartition(":")
         number = int(port, 16)
-        own = _own_address(address)
-        is_passing = (own or state == UDP_BOUND) and number >= FIRST_EPHEMERAL
-        if words[3] == state and not is_passing:
-            found.add((number, own))
-    return found
+        loopback = _loopback_address(address)
+        is_ephemeral = (loopback or state == UDP_BOUND) and number >= FIRST_EPHEMERAL
+        if words[3] == state and not is_ephemeral:
+            sockets.add((number, loopback))
+    return sockets
 
 
-def taken_ports(tables: Path, ours: Iterable[Port]) -> tuple[Port, ...]:
-    """Return the ports others listen on, from a folder such as /proc/net."""
-    mine = {(port.host, port.protocol) for port in ours}
+def taken_ports(tables: Path, own_ports: Iterable[Port]) -> tuple[Port, ...]:
+    """Return the ports that other programs listen on; ``tables`` is /proc/net."""
+    mine = {(port.host, port.protocol) for port in own_ports}
     taken: set[tuple[int, Protocol, str]] = set()
     for name, protocol, state in SOCKET_TABLES:
         sockets = parse_sockets(_text(tables / name), state)
         taken |= {(number, protocol, address) for number, address in sockets}
-    left = (
+    foreign = (
         (number, protocol, address)
         for number, protocol, address in sorted(taken)
         if number and (number, protocol) not in mine
@@ -154,14 +153,14 @@ def taken_ports(tables: Path, ours: Iterable[Port]) -> tuple[Port, ...]:
     )
     return tuple(
         Port(host=number, container=number, protocol=protocol, address=address)
-        for number, protocol, address in islice(left, PORTS_MAX)
+        for number, protocol, address in islice(foreign, PORTS_MAX)
     )
 
 
-def _own_address(word: str) -> str:
-    """Return ``127.0.0.1`` for an address that only this machine can reach, else "".
+def _loopback_address(word: str) -> str:
+    """Return the address as text if it is a loopback address, or else "".
 
-    ``word`` is as the kernel writes it: in its own order of bytes.
+    ``word`` is the kernel's hexadecimal form, in host byte order.
     """
     if word == LOOPBACK_6:
         return "::1"

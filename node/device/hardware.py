@@ -1,6 +1,6 @@
-"""What the hardware says of itself, read from /sys and /proc. Standard library only.
+"""Reads hardware information from /sys and /proc, using only the standard library.
 
-Nothing here is proof of anything: whoever owns a device can make it say what they like.
+The values are not trustworthy: the owner of a device can forge them.
 """
 
 from contextlib import suppress
@@ -13,11 +13,11 @@ SERIAL_FILES = ("proc/device-tree/serial-number", "sys/class/dmi/id/product_seri
 TEXT_MAX = 256
 DEV = "/dev/"
 CONTROLLERS = ("memory", "cpu", "pids")
-"""Those that hold the limits of a workload."""
+"""The cgroup controllers that enforce a workload's resource limits."""
 NODE = "DEVNAME="
-"""Begins the line of a device's uevent that says where its node is, below /dev."""
+"""Starts the uevent line that holds a device's path below /dev."""
 ETHERNET = "1"
-"""ARPHRD_ETHER (if_arp.h): wireless cards say it as well."""
+"""ARPHRD_ETHER (if_arp.h), which wireless interfaces report too."""
 MEANINGLESS = frozenset(
     {
         "",
@@ -35,24 +35,24 @@ MEANINGLESS = frozenset(
         "unknown",
     }
 )
-"""What makers leave where a serial number belongs, in small letters."""
+"""Placeholders that vendors use instead of a serial number, in lower case."""
 
 
 def model(root: Path) -> str:
-    """Return what the maker calls this machine, "" where nothing says."""
+    """Return the hardware's model name, or "" if it is unknown."""
     return next(filter(None, (text(root / name) for name in MODEL_FILES)), "")
 
 
 def serial(root: Path) -> str:
-    """Return the machine's serial number, "" where none is worth the name."""
-    found = (text(root / name) for name in SERIAL_FILES)
-    return next((each for each in found if each.lower() not in MEANINGLESS), "")
+    """Return the serial number, or "" if it is missing or a placeholder."""
+    serials = (text(root / name) for name in SERIAL_FILES)
+    return next((each for each in serials if each.lower() not in MEANINGLESS), "")
 
 
 def mac(root: Path) -> str:
-    """Return the hardware address of the first network card, "" without any.
+    """Return the MAC address of the first physical interface, or "" if there is none.
 
-    Bridges, tunnels and what containers bring have no device behind them.
+    Bridges, tunnels and container interfaces are skipped.
     """
     for card in sorted((root / "sys/class/net").glob("*")):
         is_card = (card / "device").exists() and text(card / "type") == ETHERNET
@@ -62,39 +62,39 @@ def mac(root: Path) -> str:
 
 
 def cameras(root: Path) -> int:
-    """Return how many devices take pictures; each has several nodes, one index 0."""
+    """Count video capture devices; each has several nodes, but one with index 0."""
     nodes = (root / "sys/class/video4linux").glob("*/index")
     return sum(text(each) == "0" for each in nodes)
 
 
 def unlimited(root: Path) -> tuple[str, ...]:
-    """Return what the kernel cannot limit: it lacks the controller, or it is off.
+    """Return the cgroup controllers that are missing or disabled.
 
-    Of control groups of version 2, or of version 1, where each has a folder. In a
-    container that was given no controller, version 2 lists none.
+    Supports cgroup v2, and v1 with one folder per controller. In a container without
+    delegated controllers, v2 lists none.
     """
     groups = root / "sys/fs/cgroup"
     try:
-        there = (groups / "cgroup.controllers").read_text(encoding="ascii").split()
+        available = (groups / "cgroup.controllers").read_text(encoding="ascii").split()
     except OSError:
-        there = [each for each in CONTROLLERS if (groups / each).is_dir()]
-        if not there:  # nothing is known
+        available = [each for each in CONTROLLERS if (groups / each).is_dir()]
+        if not available:  # nothing is known
             return ()
-    return tuple(each for each in CONTROLLERS if each not in there)
+    return tuple(each for each in CONTROLLERS if each not in available)
 
 
 def devices(root: Path) -> tuple[str, ...]:
-    """Return the devices that people look for, sorted; all others are in /dev.
+    """Return the sorted paths of commonly used devices, which reports list by name.
 
-    From the kernel's list, not from /dev: our unit has a /dev of its own without any.
+    Reads sysfs, because the daemon's systemd unit has a private, empty /dev.
     """
-    found: set[str] = set()
+    nodes: set[str] = set()
     with suppress(OSError):  # no sysfs
         for device in (root / "sys/dev/char").iterdir():
-            # Most are terminals and cost no more than this.
+            # Most entries are terminals, which this cheap check rules out.
             if LISTED.fullmatch(DEV + _kernel_name(device)):
-                found.add(_node(device))
-    return tuple(sorted(DEV + node for node in found if node))
+                nodes.add(_node(device))
+    return tuple(sorted(DEV + node for node in nodes if node))
 
 
 def _kernel_name(device: Path) -> str:
@@ -105,14 +105,14 @@ def _kernel_name(device: Path) -> str:
 
 
 def _node(device: Path) -> str:
-    """Return where a device's node is below /dev: perhaps in a folder."""
+    """Return a device's path below /dev, which may include a folder."""
     lines = text(device / "uevent").splitlines()
     node = next((each[len(NODE) :] for each in lines if each.startswith(NODE)), "")
     return node if LISTED.fullmatch(DEV + node) else ""
 
 
 def text(path: Path) -> str:
-    """Return the first characters of a small file, "" where it cannot be read."""
+    """Return the start of a small file, or "" if it cannot be read."""
     try:
         with path.open("rb") as file:
             content = file.read(TEXT_MAX)

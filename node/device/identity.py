@@ -1,7 +1,7 @@
-"""Who this device is: five private keys, one for each use, born here and never sent.
+"""The device's identity: five private keys, one per purpose, that never leave it.
 
-They are made once from the kernel's randomness and written before anything is said to
-anyone, so that an interrupted enrolment resumes with the same device.
+They are generated once from kernel randomness and written to disk before first use, so
+that an interrupted enrolment resumes with the same identity.
 """
 
 from collections.abc import Callable
@@ -32,8 +32,8 @@ class _Seeds(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tr
 class Identity(Struct, frozen=True, kw_only=True):
     """The device's keys; ``tls`` is the 32-byte seed of its Ed25519 TLS key.
 
-    ``mesh`` is the private X25519 key that datagrams of the mesh are sealed with,
-    ``wireguard`` the one of the tunnels to neighbours.
+    ``mesh`` is the private X25519 key that encrypts mesh datagrams, and ``wireguard``
+    the key for tunnels to neighbours.
     """
 
     sign: sealing.SigningKey
@@ -45,16 +45,16 @@ class Identity(Struct, frozen=True, kw_only=True):
 
     @property
     def device(self) -> DeviceId:
-        """Return the id everyone can derive from the signing key."""
+        """Return the device ID, which is derived from the public signing key."""
         return device_id(self.public.sign)
 
 
 def load(path: Path) -> Identity | None:
-    """Return the device's identity, None when it has none yet.
+    """Load the device's identity; return None if it has none yet.
 
-    Raises `Damaged` when the file is: a device without its keys is another
-    device, and only an operator may decide that. Raises `StoreError` when the disk
-    does not give it now: it may later.
+    Raises `Damaged` if the file is corrupt: new keys would make it a different device,
+    which only an operator may decide. Raises `StoreError` for a read error, which may
+    be temporary.
     """
     try:
         content = checksum.read(path, at_most=KEYS_MAX)
@@ -66,13 +66,13 @@ def load(path: Path) -> Identity | None:
             raise
         problem = (
             f"cannot use the device's keys in {path}: the file is damaged; "
-            "restore it, or move the state folder aside and enrol anew"
+            "restore it, or move the state folder aside and enrol again"
         )
         raise Damaged(problem) from error
 
 
 def create(path: Path, random: Random) -> Identity:
-    """Make a new identity and write it before returning it."""
+    """Generate a new identity, write it to disk and return it."""
     names = _Seeds.__struct_fields__
     seeds = _Seeds(
         **{name: sealing.to_text(random(sealing.SEED_BYTES)) for name in names}

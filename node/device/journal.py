@@ -1,9 +1,9 @@
-"""What this device decided and refused, kept small and sent when possible.
+"""The device's event log, which is also the outbox of events for the hub.
 
-One file of JSON lines that is rewritten at half its size when it is full, so flash is
-spared and a device that is offline for a year keeps the newest thousand events.
-The same file is the outbox: ``sent`` is how far the hub was told. Events are not
-fsynced: they explain, they do not decide.
+It is one JSON Lines file, compacted to half its size when full. That limits flash wear,
+and a device that is offline for a year keeps its newest thousand events. ``sent`` marks
+how far the hub has received it. Events are not fsynced, because no decision depends on
+them.
 """
 
 from collections import deque
@@ -24,20 +24,21 @@ KEPT = 1_000
 TEXT_MAX = 1_000
 FILE_MAX = 8 * 1024 * 1024
 REPEAT_FOR = 60.0
-"""Seconds in which the same sentence is not written again: a broken hub must not wear
-out the flash of a device."""
+"""Seconds in which duplicates are dropped, so a faulty hub cannot wear out flash."""
 SAVED_EVERY = 50
-"""Events told to the hub until that is written down; a power cut repeats so many."""
+"""Events sent between saves of the cursor; a power cut resends at most this many."""
 BURST = 60
-"""Events of one kind in `REPEAT_FOR` seconds; what comes on top is counted elsewhere,
-not told. By kind, so that forgeries and a hundred containers drown nothing else."""
+"""Rate limit per `DEDUP_WINDOW`; further events are dropped, and counted elsewhere.
+
+It applies per kind, so a flood of one kind does not hide the others.
+"""
 
 LATE_AFTER = 1.0
-"""Seconds from which on the hub hears how old an event is: it sorts by that."""
+"""Seconds of delay after which an event includes its age, so the hub can sort it."""
 
 
 class Event(Said, frozen=True, kw_only=True, omit_defaults=True):
-    """One thing that happened; ``at`` is seconds since the epoch by this device."""
+    """One logged event; ``at`` is seconds since the epoch by this device's clock."""
 
     seq: int
     at: float
@@ -55,7 +56,7 @@ class Journal:
     sent: int = 0
     lines: int = 0
     saved: int = 0
-    """The number of ``sent`` that is on disk."""
+    """The value of ``sent`` that was last written to disk."""
 
     def add(
         self,
@@ -65,7 +66,7 @@ class Journal:
         at: float,
         **parts: Unpack[DeviceParts],
     ) -> Event | None:
-        """Write an event unless it was just written, or there were too many."""
+        """Append an event, unless it is a recent duplicate or over the rate limit."""
         if self._is_repeat(kind, subject, text, at) or self._is_flood(kind, at):
             return None
         event = Event(
@@ -82,23 +83,23 @@ class Journal:
 
     @property
     def newest(self) -> int:
-        """Return the number of the newest event, 0 when there never was one."""
+        """Return the sequence number of the newest event, or 0 if there is none."""
         last = self.events[-1].seq if self.events else 0
-        return max(last, self.sent)  # the log may be lost, what was told was told
+        return max(last, self.sent)  # never reuse numbers, even if the log was lost
 
     def unsent(self) -> tuple[Event, ...]:
-        """Return what the hub was not told yet, oldest first."""
+        """Return the events not yet sent to the hub, oldest first."""
         return tuple(event for event in self.events if event.seq > self.sent)
 
     def mark_sent(self, seq: int) -> None:
-        """Remember that the hub has everything up to ``seq``, on disk now and then."""
+        """Mark events up to ``seq`` as sent, and periodically save that cursor."""
         self.sent = max(self.sent, seq)
         if self.sent >= self.saved + SAVED_EVERY:
-            with suppress(StoreError):  # then it is told some of it twice
+            with suppress(StoreError):  # at worst, some events are sent twice
                 self.save_sent()
 
     def save_sent(self) -> None:
-        """Write how far the hub was told; raise `StoreError` if that fails."""
+        """Write the cursor of sent events; raise `StoreError` if that fails."""
         self.saved = self.sent
         files.write(self.path.with_suffix(".sent"), b"%d" % self.sent)
 
@@ -132,23 +133,23 @@ class Journal:
 
 
 def outgoing(event: Event, now: float, *, with_parts: bool) -> DeviceEvent:
-    """Return an event for the hub, with how long it waited here.
+    """Convert a logged event for the hub, adding how long it was queued.
 
-    A hub of the first release refuses an event that has any part, its age included.
+    A hub of the first release rejects events with any extra field, including the age.
     """
     if not with_parts:
         return DeviceEvent(
             at=event.at, kind=event.kind, subject=event.subject, text=event.text
         )
-    said = {name: getattr(event, name) for name in Event.__struct_fields__}
-    del said["seq"]
+    fields = {name: getattr(event, name) for name in Event.__struct_fields__}
+    del fields["seq"]
     if (ago := round(now - event.at, 1)) >= LATE_AFTER:
-        said["ago"] = ago
-    return DeviceEvent(**said)
+        fields["ago"] = ago
+    return DeviceEvent(**fields)
 
 
 def load(path: Path) -> Journal:
-    """Return the log; lines that a power cut left half-written are skipped."""
+    """Load the event log, skipping lines that a power cut left incomplete."""
     path.parent.mkdir(mode=files.PRIVATE_FOLDER, parents=True, exist_ok=True)
     content = files.read(path, at_most=FILE_MAX) or b""
     if content and not content.endswith(b"\n"):

@@ -1,22 +1,22 @@
-"""What nftables holds on this device, ours and everybody else's."""
+"""Lists the device's whole nftables ruleset, including other programs' tables."""
 
 import shutil
 import subprocess
 
 PATH = "/usr/sbin:/sbin:/usr/bin:/bin"
-WITHIN = 30.0  # seconds on a slow board that does much else
+WITHIN = 30.0  # seconds, enough for a slow and busy board
 
 
 def rules() -> str:
-    """Return every table without what is in its sets, "" where nobody can tell.
+    """Return all tables without their set elements, or "" if nft is unavailable.
 
-    Call it from a thread. Rules of ``iptables-legacy`` are not among them.
+    Blocks, so call it from a thread. ``iptables-legacy`` rules are not included.
     """
     program = shutil.which("nft", path=PATH)
     if program is None:
         return ""
     try:
-        done = subprocess.run(
+        result = subprocess.run(
             [program, "--terse", "list", "ruleset"],
             capture_output=True,
             check=False,
@@ -24,4 +24,4 @@ def rules() -> str:
         )
     except (OSError, subprocess.TimeoutExpired):
         return ""
-    return done.stdout.decode(errors="replace")
+    return result.stdout.decode(errors="replace")

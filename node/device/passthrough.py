@@ -1,9 +1,9 @@
-"""How a container gets devices of this machine, by the names that were written.
+"""Device passthrough: gives a container the host devices that its manifest names.
 
-A device is made anew in the container's own /dev, where its owner may be changed and
-nothing outside is. A folder of devices is shown as it is, so that what is plugged in
-later is there; so is a device with a colon in a name, which Podman cannot spell.
-Either way the container's user is in the groups that own what it gets.
+A single device is recreated in the container's own /dev, so changing its owner does not
+affect the host. A folder of devices is bind-mounted, so hotplugged devices appear. So
+is a device whose name has a colon, which Podman cannot parse. In both cases the
+container's user joins the groups that own the devices.
 """
 
 from collections.abc import Iterable, Mapping
@@ -21,92 +21,92 @@ class Node(Struct, frozen=True, kw_only=True):
     major: int
     minor: int
     group: int
-    """Which group may use it, 0 for none beside root's."""
+    """The group that may use the device; 0 if only root may."""
 
 
 class Found(Struct, frozen=True, kw_only=True):
-    """What is behind a name: a device, or a folder of them."""
+    """A host device, or a folder of devices, with symlinks resolved."""
 
     path: str
-    """Its own name: where links lead."""
+    """The real path."""
     nodes: tuple[Node, ...]
     is_folder: bool = False
 
 
 Known = Mapping[str, Found | None]
-"""A word of `edge.model.Workload.devices` → what is behind it on this machine."""
+"""Entry of `edge.model.Workload.devices` → the host device, or None if missing."""
 SHOWN = ("rbind", "ro", "dev", "nosuid", "noexec")
-"""The folder is read-only; its devices are written to all the same."""
+"""The folder is read-only, but its devices can still be written to."""
 
 
-def render(words: Iterable[str], known: Known) -> dict[str, Any]:
-    """Return fields of Podman's create call.
+def render(entries: Iterable[str], known: Known) -> dict[str, Any]:
+    """Return the device fields of Podman's create request.
 
-    A device that was not found is left to Podman, which says that it is missing.
+    A missing device is passed on unchanged, so that Podman reports the error.
     """
     fields: dict[str, Any] = {"devices": [], "mounts": [], "device_cgroup_rule": []}
     groups: set[int] = set()
-    for word in words:
-        asked, found = devices.read(word), known.get(word)
-        groups |= {node.group for node in found.nodes} if found else set()
-        if found and (found.is_folder or ":" in found.path + asked.inside):
-            fields["mounts"].append(_mount(found, asked))
-            fields["device_cgroup_rule"] += _rules(found, asked)
+    for entry in entries:
+        requested, device = devices.read(entry), known.get(entry)
+        groups |= {node.group for node in device.nodes} if device else set()
+        if device and (device.is_folder or ":" in device.path + requested.inside):
+            fields["mounts"].append(_mount(device, requested))
+            fields["device_cgroup_rule"] += _rules(device, requested)
         else:
-            source = found.path if found else asked.source
-            path = f"{source}:{asked.inside}:{asked.access}"
+            source = device.path if device else requested.source
+            path = f"{source}:{requested.inside}:{requested.access}"
             fields["devices"].append({"path": path})
     return fields | {"groups": [str(each) for each in sorted(groups - {0})]}
 
 
-def numbers(known: Known) -> str:
-    """Return which devices the names stood for: ``/dev/ttyUSB0=188:0 …``.
+def numbers(resolved: Known) -> str:
+    """Encode the device numbers as a container label: ``/dev/ttyUSB0=188:0 …``.
 
-    The same names may stand for others when a stick was plugged in again.
+    The label is used to detect that a replugged device has a new number.
     """
     plain = {
-        devices.read(word).source: found.nodes[0]
-        for word, found in known.items()
-        if found and not found.is_folder
+        devices.read(entry).source: device.nodes[0]
+        for entry, device in resolved.items()
+        if device and not device.is_folder
     }
-    found = (f"{name}={each.major}:{each.minor}" for name, each in plain.items())
-    return " ".join(sorted(found))
+    device = (f"{name}={each.major}:{each.minor}" for name, each in plain.items())
+    return " ".join(sorted(device))
 
 
-def names(numbers: str) -> tuple[str, ...]:
-    """Return the names in what `numbers` returned."""
-    return tuple(each.rpartition("=")[0] for each in numbers.split())
+def names(label: str) -> tuple[str, ...]:
+    """Return the device paths in a label made by `encode_label`."""
+    return tuple(each.rpartition("=")[0] for each in label.split())
 
 
-def have_moved(then: str, now: str) -> bool:
-    """Return whether a name that is still there stands for another device.
+def have_moved(old_label: str, new_label: str) -> bool:
+    """Return whether a path that still exists now has another device number.
 
-    A stick that was plugged in again may be ``ttyACM1``, under the same name by-id.
-    One that is gone may come back as it was.
+    A replugged device may become ``ttyACM1`` under the same by-id path. A missing
+    device is ignored, because it may return unchanged.
     """
     before, after = (
         {name: number for name, _, number in (e.rpartition("=") for e in text.split())}
-        for text in (then, now)
+        for text in (old_label, new_label)
     )
     return any(after.get(name, number) != number for name, number in before.items())
 
 
-def _mount(found: Found, asked: Device) -> dict[str, Any]:
+def _mount(device: Found, requested: Device) -> dict[str, Any]:
     return {
         "Type": "bind",
-        "Source": found.path,
-        "Destination": asked.inside,
+        "Source": device.path,
+        "Destination": requested.inside,
         "Options": list(SHOWN),
     }
 
 
-def _rules(found: Found, asked: Device) -> list[dict[str, Any]]:
-    """Return what the kernel is to allow: in a folder, all of the same drivers."""
+def _rules(device: Found, requested: Device) -> list[dict[str, Any]]:
+    """Return device cgroup rules; for a folder, allow all devices of its drivers."""
     numbers = {
-        (node.major, None if found.is_folder else node.minor) for node in found.nodes
+        (node.major, None if device.is_folder else node.minor) for node in device.nodes
     }
     return [
-        {"allow": True, "type": "c", "major": major, "access": asked.access}
+        {"allow": True, "type": "c", "major": major, "access": requested.access}
         | ({} if minor is None else {"minor": minor})
         for major, minor in sorted(numbers, key=str)
     ]

@@ -1,20 +1,21 @@
-"""The device's own disk: the truth it acts on when nobody else is there.
+"""The device's state on disk, which lets it run without the hub.
 
-One file for each document (the newest of its stream, deployments for each revision in
-use or to go back to), a file of counters, the places it runs, what is on trial. Rules:
+There is one file per document: the newest of each stream, and each deployment revision
+that is in use or a rollback target. Further files hold the version counters, the
+assigned replicas and the bake time state. Rules:
 
-- A document is on disk before it is acted on; temp file, fsync, rename (`edge.files`).
-- At start every envelope is judged again. One that fails is moved to ``damaged/``; its
-  counter is still in ``heads.json``, so nothing older can slip in, and the hub sends
-  it again because the report no longer lists it.
-- The trust chain is kept whole: it is what everything else is judged by. Without it
-  nothing is set aside and nothing is guessed: `load` refuses.
-- What says who the device is and what it may be given (trust, voucher, member, node)
-  is kept twice: one damaged block of flash costs neither membership nor labels.
-- Its neighbours' documents are kept once: a damaged one is set aside, and comes again
-  with the plan, which the report does not list without it (`node.desired.inventory`).
-- A secret's box goes with its deployment: whoever takes the device later finds its key
-  beside it. The counter stays, so no older box is ever believed.
+- A document is written (temp file, fsync, rename) before the device acts on it.
+- At startup every document is verified again. An invalid one is moved to ``damaged/``.
+  Its counter stays in ``heads.json``, so older versions are still rejected, and the hub
+  resends it because the report no longer lists it.
+- The whole trust chain is kept, because all verification depends on it. If it is
+  damaged, `load` fails and moves nothing.
+- Documents that identify and authorise the device (trust, voucher, member, node) are
+  stored twice, so one bad flash block costs neither membership nor labels.
+- Neighbours' documents are stored once. A damaged one is resent with the site plan,
+  which the report omits while it is incomplete (`node.desired.inventory`).
+- A sealed secret is deleted with its deployment, because a thief would find the key on
+  the same disk. Its counter stays, so older versions are still rejected.
 """
 
 from collections.abc import Container, Iterable
@@ -46,41 +47,40 @@ class _Heads(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tr
 
 
 class Store:
-    """Everything a device keeps, under one folder."""
+    """Reads and writes the files in a device's state folder."""
 
     def __init__(self, folder: Path) -> None:
-        """Name the folder; nothing is read or made yet."""
+        """Remember the folder without reading or creating anything."""
         self.folder = folder
         self.documents = folder / "documents"
         self.copies = folder / "copies"
         self.damaged: list[str] = []
         """Files moved aside at the last `load`, for the event log."""
         self.mended: list[str] = []
-        """Files that were damaged at the last `load` and taken from their copies."""
+        """Damaged files that the last `load` restored from their copies."""
         self.missing: set[str] = set()
         """Streams whose counter is known but whose newest document is not."""
         self.early: set[str] = set()
-        """Boxes that came since their deployment ended, if it did: for the next one."""
+        """Secrets received since their deployment's last removal; they are not pruned.
+        """
 
     def load(self, ledger: Ledger) -> None:
-        """Judge everything stored again and tell ``ledger``.
+        """Verify all stored documents and record them in ``ledger``.
 
-        Raises `Damaged` when what all else is judged by cannot be believed.
+        Raises `Damaged` if the trust chain is invalid.
         """
         self.damaged, self.mended, self.missing = [], [], set()
-        self.early = set()  # a new connection brings them once more
+        self.early = set()  # they are resent on the next connection
         for path in self._in_order():
             if _kind(path) != "trust" and ledger.trust is None:
-                raise self._unbelievable()
+                raise self._trust_damaged_error()
             self._replay(path, ledger)
-        self._raise_heads(ledger)
+        self._restore_counters(ledger)
 
     def sweep(self) -> None:
-        """Remove what interrupted writes left; only for who holds the folder alone."""
+        """Remove leftovers of interrupted writes; the caller must hold the lock."""
         for folder in (self.folder, self.documents, self.copies):
-            with suppress(
-                StoreError
-            ):  # nobody reads it, and the next start tries again
+            with suppress(StoreError):  # harmless, and the next start tries again
                 files.sweep(folder)
 
     def keep(self, verdicts: Iterable[Accepted | Known], ledger: Ledger) -> None:
@@ -88,13 +88,13 @@ class Store:
 
         A document that is known but whose file was lost is written again.
         """
-        written = [each for each in verdicts if self._is_wanted(each)]
-        for each in written:
-            self._write(self._path(each.document), each.envelope, ledger)
-            self._note_box(each.document)
-            if each.document.stream in self.missing:
-                ledger.record(each)
-                self.missing.discard(each.document.stream)
+        written = [verdict for verdict in verdicts if self._is_wanted(verdict)]
+        for verdict in written:
+            self._write(self._path(verdict.document), verdict.envelope, ledger)
+            self._track_new_secret(verdict.document)
+            if verdict.document.stream in self.missing:
+                ledger.record(verdict)
+                self.missing.discard(verdict.document.stream)
         if written:
             self._write_heads(ledger)
 
@@ -108,18 +108,18 @@ class Store:
         return documents.parse(sealed.payload_type, sealed.body)
 
     def envelopes(self, stream: str) -> tuple[bytes, ...]:
-        """Return what is kept of a stream as it came, oldest first.
+        """Return the stored signed envelopes of a stream, oldest first.
 
-        The stream must be a known one: it becomes a file's name.
+        The stream name must be trusted, because it becomes a file name.
         """
         name = stream.replace("/", "+")
-        found = [*self.documents.glob(f"{name}.json")]
-        found += self.documents.glob(f"{name}.[0-9]*.json")
-        contents = (_content(path) for path in sorted(found, key=_revision))
+        paths = [*self.documents.glob(f"{name}.json")]
+        paths += self.documents.glob(f"{name}.[0-9]*.json")
+        contents = (_content(path) for path in sorted(paths, key=_revision))
         return tuple(each for each in contents if each)
 
     def deployment(self, name: str, version: int) -> Deployment | None:
-        """Return one revision of a deployment that is still kept."""
+        """Return a stored revision of a deployment, or None."""
         path = self.documents / f"deployment+{name}.{version}.json"
         data = files.read(path, at_most=envelope.ENVELOPE_MAX)
         if data is None:
@@ -129,7 +129,7 @@ class Store:
         return document if isinstance(document, Deployment) else None
 
     def signers(self, name: str, version: int) -> frozenset[str]:
-        """Return the keys that signed a kept revision; none if it is unreadable."""
+        """Return the keys that signed a stored revision; none if it is unreadable."""
         data = _content(self.documents / f"deployment+{name}.{version}.json")
         try:
             return envelope.signers(envelope.decode(data))
@@ -137,29 +137,29 @@ class Store:
             return frozenset()
 
     def prune(self, ledger: Ledger, places: Iterable[model.ReplicaPlace]) -> None:
-        """Remove revisions that are no longer `needed`, and boxes that are `spent`."""
+        """Delete deployment revisions and sealed secrets that are no longer needed."""
         running = tuple(places)
-        kept = needed(ledger, running)
+        retained = needed(ledger, running)
         for path in sorted(self.documents.glob("deployment+*.json")):
             name, version = _revision(path)
-            # Which one a damaged newest would go back to, nobody knows.
+            # If the newest revision is damaged, its rollback target is unknown.
             is_unknown = f"deployment/{name}" in self.missing
-            if not is_unknown and (name, version) not in kept:
+            if not is_unknown and (name, version) not in retained:
                 files.remove(path)
-        boxes = spent(ledger, self.missing | self.early, running)
-        if boxes:
-            self._write_heads(ledger)  # the only place of their counters from now on
-            self._remove_boxes(boxes, ledger)
+        secrets = spent(ledger, self.missing | self.early, running)
+        if secrets:
+            self._write_heads(ledger)  # from now on, the only record of their counters
+            self._remove_secrets(secrets, ledger)
 
     def lacks_box(self, document: Document) -> bool:
-        """Return whether a deployment begins whose secrets were removed here."""
-        boxes = f"secret/{getattr(document, 'name', '')}/"
+        """Return whether this is a deployment whose secrets were deleted here."""
+        prefix = f"secret/{getattr(document, 'name', '')}/"
         return isinstance(document, Deployment) and any(
-            each.startswith(boxes) for each in self.missing
+            each.startswith(prefix) for each in self.missing
         )
 
     def read_places(self) -> tuple[model.ReplicaPlace, ...]:
-        """Return what this device ran last."""
+        """Return the replica slots that this device was last running."""
         path = self.folder / "share.json"
         try:
             content = checksum.read(path, at_most=STATE_MAX) or b"[]"
@@ -169,14 +169,14 @@ class Store:
             return ()
 
     def write_places(self, places: Iterable[model.ReplicaPlace]) -> None:
-        """Remember what this device runs, before it is started or stopped."""
+        """Save the replica slots to run; call it before starting or stopping any."""
         wanted = tuple(places)
         if self.read_places() != wanted:
             path = self.folder / "share.json"
             checksum.write(path, msgspec.json.encode(wanted))
 
     def read_trials(self) -> bytes:
-        """Return what was on trial here, b"" where nothing is known."""
+        """Return the encoded bake time state, or b"" if it is missing or damaged."""
         path = self.folder / TRIALS
         try:
             return checksum.read(path, at_most=STATE_MAX) or b""
@@ -185,15 +185,15 @@ class Store:
             return b""
 
     def write_trials(self, content: bytes) -> None:
-        """Remember what is on trial, before it is switched to."""
+        """Save the bake time state; call it before switching revisions."""
         checksum.write(self.folder / TRIALS, content)
 
     def forget_trials(self) -> None:
-        """Set aside what cannot be read: it is believed no more."""
+        """Move an unreadable bake time state file to ``damaged/``."""
         self._set_aside(self.folder / TRIALS)
 
     def has_room(self) -> bool:
-        """Return whether the largest document there is could be written now."""
+        """Return whether a document of the maximum size could be written now."""
         path = self.folder / "room"
         try:
             files.write(path, bytes(envelope.ENVELOPE_MAX))
@@ -202,15 +202,16 @@ class Store:
             return False
         return True
 
-    def next_boot(self, behind: int = 0) -> int:
-        """Return this start's number, larger than every one before, and remember it.
+    def next_boot(self, at_least_after: int = 0) -> int:
+        """Increment the boot counter on disk and return its new value.
 
-        ``behind`` is one that the hub heard of and a restored disk has forgotten.
+        ``at_least_after`` is the hub's last value, which a restored disk may lag
+        behind.
         """
         path = self.folder / "boot"
         content = files.read(path, at_most=32) or b"0"
         number = int(content) if content.isdigit() else self._boot_after_damage(path)
-        number = max(number, behind) + 1
+        number = max(number, at_least_after) + 1
         files.write(path, b"%d" % number)
         return number
 
@@ -218,15 +219,15 @@ class Store:
         problem = f"cannot read the boot counter in {path}; write a higher number there"
         raise StoreError(problem)
 
-    def _note_box(self, document: Document) -> None:
-        """Remember which boxes came after the end of their deployment."""
+    def _track_new_secret(self, document: Document) -> None:
+        """Track the secrets that arrived after their deployment was removed."""
         if isinstance(document, Secret):
             self.early.add(document.stream)
         elif isinstance(document, Tombstone):
             ended = f"secret/{document.name}/"
             self.early = {each for each in self.early if not each.startswith(ended)}
 
-    def _remove_boxes(self, streams: Iterable[str], ledger: Ledger) -> None:
+    def _remove_secrets(self, streams: Iterable[str], ledger: Ledger) -> None:
         for stream in streams:
             name = f"{stream.replace('/', '+')}.json"
             files.remove(self.documents / name)
@@ -240,11 +241,11 @@ class Store:
         )
 
     def _in_order(self) -> list[Path]:
-        """Return where every document is or was, what is judged by others last."""
-        held = {each.name for each in self.documents.glob("*.json")}
-        held |= {each.name for each in self.copies.glob("*.json")}
-        found = [self.documents / each for each in held]
-        ours = [each for each in found if _kind(each) in kinds.KINDS]
+        """Return the paths of all documents and copies, in verification order."""
+        names = {each.name for each in self.documents.glob("*.json")}
+        names |= {each.name for each in self.copies.glob("*.json")}
+        paths = [self.documents / each for each in names]
+        ours = [each for each in paths if _kind(each) in kinds.KINDS]
         return sorted(
             ours, key=lambda path: (kinds.rank(_kind(path)), *_revision(path))
         )
@@ -264,7 +265,7 @@ class Store:
             self._set_aside(path)
 
     def _is_accepted(self, data: bytes, ledger: Ledger) -> bool:
-        """Judge bytes from this disk; tell ``ledger`` of them if they hold."""
+        """Verify a stored document, and record it in ``ledger`` if it is valid."""
         verdict = judge(data, ledger, None)
         if isinstance(verdict, Accepted):
             ledger.record(verdict)
@@ -280,16 +281,16 @@ class Store:
             files.write(path, data)
 
     def _set_aside(self, path: Path) -> None:
-        """Keep what is damaged for whoever wants to know; it is believed no more."""
+        """Move a damaged file to ``damaged/`` for later inspection."""
         self.damaged.append(path.name)
         aside = self.folder / "damaged"
         with suppress(OSError):  # a full disk must not keep the device from starting
             aside.mkdir(mode=files.PRIVATE_FOLDER, exist_ok=True)
             path.replace(aside / path.name)
 
-    def _unbelievable(self) -> Damaged:
+    def _trust_damaged_error(self) -> Damaged:
         problem = f"cannot use {self.folder}: its trust documents or its anchor"
-        advice = "restore them from a backup, or move the folder aside and enrol anew"
+        advice = "restore them from a backup, or move the folder aside and enrol again"
         return Damaged(f"{problem} are damaged; {advice}")
 
     def _path(self, document: Document) -> Path:
@@ -304,8 +305,8 @@ class Store:
         content = msgspec.json.encode(state, order="deterministic")
         checksum.write(self.folder / "heads.json", content)
 
-    def _raise_heads(self, ledger: Ledger) -> None:
-        """Counters outlive their documents: what was held once is never undercut."""
+    def _restore_counters(self, ledger: Ledger) -> None:
+        """Restore counters whose documents are gone, so versions never go back."""
         path = self.folder / "heads.json"
         try:
             content = checksum.read(path, at_most=STATE_MAX)
@@ -317,8 +318,8 @@ class Store:
             return
         ledger.floor = max(ledger.floor, state.floor)
         for stream, head in state.heads.items():
-            held = ledger.head(stream)
-            if held is None or held.counter < head.counter:
+            current = ledger.head(stream)
+            if current is None or current.counter < head.counter:
                 ledger.heads[stream] = _from_disk(head)
                 self.missing.add(stream)
 
@@ -326,31 +327,31 @@ class Store:
 def needed(
     ledger: Ledger, places: Iterable[model.ReplicaPlace]
 ) -> set[tuple[str, int]]:
-    """Return the revisions to keep: the newest, what runs, what to go back to."""
-    kept = {(place.deployment, place.version) for place in places}
+    """Return the newest revisions, the running ones and their rollback targets."""
+    revisions = {(place.deployment, place.version) for place in places}
     for stream, head in ledger.heads.items():
         kind, _, name = stream.partition("/")
         if kind == "deployment":
-            kept.add((name, head.counter[0]))
-    kept |= {(name, each.fallback) for name, each in ledger.deployments.items()}
-    return kept
+            revisions.add((name, head.counter[0]))
+    revisions |= {(name, each.fallback) for name, each in ledger.deployments.items()}
+    return revisions
 
 
 def spent(
-    ledger: Ledger, kept: Container[str], places: Iterable[model.ReplicaPlace]
+    ledger: Ledger, exempt: Container[str], places: Iterable[model.ReplicaPlace]
 ) -> tuple[str, ...]:
-    """Return the streams of secrets whose deployment has ended and runs no more.
+    """Return the secret streams of deployments that were removed and have stopped.
 
-    But for those to be ``kept``. Where the end itself is damaged, nobody knows.
+    Streams in ``exempt`` are skipped, as are deployments with a damaged tombstone.
     """
     running = {place.deployment for place in places}
     return tuple(
         stream
         for stream in sorted(ledger.heads)
         if stream.startswith("secret/")
-        and stream not in kept
+        and stream not in exempt
         and (name := stream.split("/")[1]) not in running
-        and f"deployment/{name}" not in kept
+        and f"deployment/{name}" not in exempt
         and ledger.has_ended(name)
     )
 
@@ -376,7 +377,7 @@ def _is_vital(path: Path, ledger: Ledger) -> bool:
 
 
 def _content(path: Path) -> bytes:
-    """Return what is in a file; one that cannot be read holds nothing to believe."""
+    """Return a file's content, or b"" if it cannot be read."""
     try:
         return files.read(path, at_most=envelope.ENVELOPE_MAX) or b""
     except StoreError:

@@ -1,8 +1,8 @@
-"""Tells systemd how this daemon is: the sd_notify protocol, without its library.
+"""The sd_notify protocol: readiness, status and watchdog messages for systemd.
 
-systemd.service(5), ``Type=notify`` and ``WatchdogSec=``: a daemon whose loop hangs is
-ended and started again, and its containers, which are not its children, go on. Where
-nobody supervises, nothing is said.
+See ``Type=notify`` and ``WatchdogSec=`` in systemd.service(5). If the event loop hangs,
+systemd restarts the daemon; its containers keep running, as they are not its children.
+Without systemd, nothing is sent.
 """
 
 import asyncio
@@ -16,14 +16,15 @@ from edge import legible
 SOCKET = "NOTIFY_SOCKET"
 WATCHDOG = "WATCHDOG_USEC"
 SHARE = 3
-"""A sign of life comes this many times in what systemd allows between two."""
+"""Watchdog pings sent within each ``WatchdogSec=`` period."""
 MICRO = 1e-6
 
 
 def tell(*lines: str, environment: Mapping[str, str] = os.environ) -> None:
-    """Send lines such as ``READY=1``; a supervisor that does not listen is no fault.
+    """Send lines such as ``READY=1`` to systemd, ignoring delivery errors.
 
-    Each stays one line: what a hub said, in a ``STATUS=``, could order ``MAINPID=``.
+    Line breaks are escaped, or text from a hub in ``STATUS=`` could inject
+    ``MAINPID=``.
     """
     address = environment.get(SOCKET, "")
     if not address:
@@ -36,13 +37,13 @@ def tell(*lines: str, environment: Mapping[str, str] = os.environ) -> None:
 
 
 def alive_every(environment: Mapping[str, str] = os.environ) -> float:
-    """Return seconds between signs of life, 0 where nobody waits for any."""
+    """Return the seconds between watchdog pings, or 0 if the watchdog is off."""
     allowed = environment.get(WATCHDOG, "")
     return int(allowed) * MICRO / SHARE if allowed.isdigit() else 0.0
 
 
 async def stay_alive() -> None:
-    """Give a supervisor signs of life; a loop that hangs gives none."""
-    while every := alive_every():
+    """Ping systemd's watchdog for as long as the event loop runs."""
+    while interval := alive_every():
         tell("WATCHDOG=1")
-        await asyncio.sleep(every)
+        await asyncio.sleep(interval)

@@ -1,26 +1,26 @@
-"""Notices that the wall clock was set: what it made us refuse is worth hearing again.
+"""Detects wall clock jumps, after which rejected documents are requested again.
 
-The clock that runs on since boot is the measure. A device that begins in 1970 refuses
-nothing for that (`edge.trust` counts from its floor); one that woke in the next century
-takes every operator's key for ended until NTP was there.
+Jumps are measured against the time since boot. A clock at 1970 rejects nothing, because
+`edge.trust` uses its time floor. A clock in the next century treats every operator key
+as expired until NTP corrects it.
 """
 
 from msgspec import Struct
 
 JUMP = 60.0
-"""Seconds the wall clock may drift between two looks before it was *set*."""
+"""Seconds of drift between two checks that count as a clock jump."""
 
 
 class WallClock(Struct):
-    """One start's view of the wall clock."""
+    """Tracks the offset between the wall clock and the time since boot."""
 
     ahead: float
-    """Seconds it is ahead of the clock since boot."""
+    """Wall clock time minus the time since boot, in seconds."""
 
     def set_by(self, wall: float, since_boot: float) -> float:
-        """Return by how many seconds it was set since the last look, 0.0 if it was not.
+        """Return the seconds that the clock jumped since the last call, or 0.0.
 
-        ``wall`` in seconds since the epoch, ``since_boot`` as CLOCK_BOOTTIME.
+        ``wall`` is seconds since the epoch; ``since_boot`` is CLOCK_BOOTTIME.
         """
-        was, self.ahead = self.ahead, wall - since_boot
-        return self.ahead - was if abs(self.ahead - was) > JUMP else 0.0
+        previous, self.ahead = self.ahead, wall - since_boot
+        return self.ahead - previous if abs(self.ahead - previous) > JUMP else 0.0
