@@ -1,1 +1,1 @@
-"""Open this to change what Podman is told, probes, secrets in a container."""
+"""Container runtime: Podman specs and API calls, health probes, secrets, volumes."""

@@ -1,9 +1,8 @@
-"""Everything a node may do to its containers, as a closed union that prints itself.
+"""The actions that a node can perform on containers.
 
-An action says what, to which container, and why; its words are the plan a person reads
-and the event that is logged. None carries a secret's value.
-Containers are addressed by ID where one is known: Podman takes a name it does not know
-for the beginning of an ID.
+Each action names its container and a reason, and describes itself for plans and the
+event log. No action carries a secret's value. Containers are addressed by ID where
+possible, because Podman treats an unknown name as an ID prefix.
 """
 
 from msgspec import Struct
@@ -14,7 +13,7 @@ from node.containers.replica import Container, Replica
 
 
 class Pull(Struct, frozen=True, kw_only=True):
-    """Fetch an image, then check that it is the signed one."""
+    """Action: pull an image and verify that it is the signed one."""
 
     image: Image
     platform: PlatformImage
@@ -26,15 +25,14 @@ class Pull(Struct, frozen=True, kw_only=True):
 
 
 class Create(Struct, frozen=True, kw_only=True):
-    """Create the container of a replica; it does not run yet."""
+    """Action: create a replica's container without starting it."""
 
     replica: Replica
     container: str
-    """The name it will have."""
+    """The new container's name."""
     reason: str
     replaces: tuple[Container, ...] = ()
-    """The slot's containers that are stopped or removed before it starts: it may take
-    over their image volumes."""
+    """Containers stopped or removed before it starts; it may inherit their volumes."""
 
     def describe(self) -> str:
         """Return the action as a line of a plan."""
@@ -42,7 +40,7 @@ class Create(Struct, frozen=True, kw_only=True):
 
 
 class Provide(Struct, frozen=True, kw_only=True):
-    """Put the current values of a replica's secrets where its container reads them."""
+    """Action: write a replica's current secrets to its container's secret files."""
 
     replica: Replica
     container: str
@@ -54,14 +52,14 @@ class Provide(Struct, frozen=True, kw_only=True):
 
 
 class Reload(Struct, frozen=True, kw_only=True):
-    """Write the files of a manifest into a container that is there, and tell it."""
+    """Action: update a container's config files and signal its process."""
 
     replica: Replica
     container: str
-    """Its ID."""
+    """The container's ID."""
     name: str
     signal: str
-    """"" for one that does not run."""
+    """The signal to send; "" if the container is not running."""
     reason: str = "its files changed"
 
     def describe(self) -> str:
@@ -109,7 +107,7 @@ class Remove(Struct, frozen=True, kw_only=True):
 
 
 class Wipe(Struct, frozen=True, kw_only=True):
-    """Remove the secrets that were opened for a container."""
+    """Action: delete a container's decrypted secrets."""
 
     container: str
     """The container's name."""
@@ -121,11 +119,11 @@ class Wipe(Struct, frozen=True, kw_only=True):
 
 
 ContainerAction = Pull | Create | Reload | Start | Stop | Remove
-"""What the runtime does; the rest is the vault's."""
+"""The actions that the runtime performs; the vault performs the others."""
 Action = ContainerAction | Provide | Wipe
 
 
 def _line(verb: str, slot: Slot, container: str, reason: str) -> str:
-    # A name says more than an ID; of an ID, what `podman ps` shows.
-    shown = container if container.startswith("tutti-") else container[:12]
-    return f"{verb} {replica_of(slot)} ({shown}): {reason}"
+    # Show a name in full, and an ID shortened as in `podman ps`.
+    label = container if container.startswith("tutti-") else container[:12]
+    return f"{verb} {replica_of(slot)} ({label}): {reason}"

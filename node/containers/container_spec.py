@@ -1,16 +1,17 @@
-"""What Podman is told to create for a replica: hardened unless the operator said less.
+"""Builds the Podman container spec for a replica, hardened by default.
 
-Always: every capability dropped, no new privileges, Podman's default seccomp filter, a
-limit on processes, bounded logs, no health check of the image's own (Podman would run
-it through systemd timers). What weakens one of them is a field of the signed workload.
+By default a container has no capabilities, no new privileges, Podman's seccomp filter,
+a process limit and bounded logs. The image's own health check is disabled, because
+Podman would run it through systemd timers. Only fields of the signed workload can relax
+these settings.
 
-A container is known by its labels; one without `FLEET_LABEL` of this fleet is not ours.
-`digest` says whether a container is still what a workload asks for. It covers what
-shapes the container, and not how many there are, where they may run or how they are
-probed; nor the revision, so that a deploy that changes one workload leaves the others
-alone. It covers the term only where the term is a promise (``strict``). By the same
-fields `edge.rollout.replacement` tells ahead of time what a new version replaces.
-The body is Podman's own SpecGenerator (libpod API 4.0 and later).
+Containers are identified by labels; one without this fleet's `FLEET_LABEL` is not ours.
+`digest` shows whether a container still matches its workload. It excludes replica
+count, placement, probes and revision, so a deploy that changes one workload leaves the
+others running. It includes the term only for ``strict`` workloads.
+`edge.rollout.replacement` uses the same fields to predict what a revision replaces.
+
+The spec is Podman's SpecGenerator (libpod API 4.0 and later).
 """
 
 import hashlib
@@ -59,12 +60,12 @@ RUN_LABEL = f"{PREFIX}.run"
 ATTEMPT_LABEL = f"{PREFIX}.attempt"
 
 QUICK_REPAIRS = 5
-"""Crashes Podman repairs by itself before the daemon rules the pause."""
+"""Crashes that Podman restarts by itself before the daemon's backoff applies."""
 RENDERING = 1
-"""Raised only when containers made by an older version must be made again."""
+"""Increment this only to force recreation of containers made by older releases."""
 CPU_PERIOD = 100_000  # microseconds; the kernel's default
 CPU_QUOTA_MIN = 1_000  # microseconds; the kernel refuses less
-ANYBODY = 0o1777  # writes, and removes what is their own: the mode of /tmp
+ANYBODY = 0o1777  # world-writable and sticky, like /tmp
 UNLIMITED = 2**64 - 1  # RLIM_INFINITY
 END_OF_ARCHIVE = bytes(2 * tarfile.BLOCKSIZE)
 SHARED_MEMORY = 64 * MIB  # as Docker and Podman have it
@@ -72,37 +73,36 @@ TELEMETRY_FOLDER = "/run/tutti"
 # With z, SELinux lets containers read them.
 SECRET_OPTIONS = ("rbind", "ro", "nosuid", "nodev", "noexec", "z")
 HANDED_OPTIONS = ("nosuid", "nodev", "z")
-# Unless told not to, Podman copies into a tmpfs what it is to cover.
+# Without notmpcopyup, Podman copies the masked files into the tmpfs.
 COVER_OPTIONS = ("ro", "nosuid", "nodev", "noexec", "notmpcopyup")
 
 
 class Host(Struct, frozen=True, kw_only=True):
-    """What of this device enters every container."""
+    """The device-specific values that go into every container spec."""
 
     fleet: str
     node: str
     architecture: str
-    """As OCI spells it: amd64, arm64, arm."""
+    """The OCI name: amd64, arm64, arm."""
     secrets: str
     """The vault's folder."""
     logs: log_config.Folders
     ulimits: tuple[tuple[str, int], ...] = ()
-    """The widest limits of processes here: Podman gives those that a workload does not
-    name as wide as it likes, and fails where the device has less."""
+    """The device's hard ulimits; Podman's defaults can exceed them and then fail."""
     unlimited: tuple[str, ...] = ()
-    """What the kernel cannot limit here, as in `edge.model.Facts`."""
+    """Missing cgroup controllers, as in `edge.model.Facts`."""
     published: str = ""
-    """The folder of the sockets at which workloads publish their own figures."""
+    """The folder of the sockets on which workloads publish custom metrics."""
     files: str = ""
-    """The folder of the files that manifests bring."""
+    """The folder of the config files from manifests."""
     handed: str = ""
-    """The folder in which steps of workflows hand something on."""
+    """The folder of the outputs that workflow steps pass on."""
     networks: str = ""
-    """The folder of what containers on a cable have as /etc/hosts and such."""
+    """The folder of each container's /etc/hosts and /etc/resolv.conf."""
 
 
 class Labels(Struct, frozen=True, kw_only=True):
-    """What the labels of a container of ours say."""
+    """The parsed labels of a Tutti container."""
 
     slot: Slot
     deployment: DeploymentName
@@ -111,15 +111,14 @@ class Labels(Struct, frozen=True, kw_only=True):
     term: int
     spec: str
     devices: str = ""
-    """Which devices it has, as in `node.device.passthrough.numbers`."""
+    """Its device numbers, from `node.device.passthrough.encode_label`."""
 
 
 def name(replica: Replica) -> str:
     """Return the container's name: ``tutti-web_web.2_r3``.
 
-    ``_`` and ``.`` are in no deployment's or workload's alphabet, so two replicas
-    cannot share a name. It is no hexadecimal word either: Podman takes a name that
-    matches nothing for the beginning of an ID.
+    Deployment and workload names cannot contain ``_`` or ``.``, so the name is unique.
+    It is never hexadecimal, which Podman could mistake for an ID prefix.
     """
     part = replica_of(replica.slot).replace("@", "_").replace("~", "__")
     return f"{PREFIX}-{replica.deployment}_{part}_r{replica.version}"
@@ -131,28 +130,28 @@ def image_id(replica: Replica, architecture: str) -> str:
 
 
 def image_ids(replica: Replica, architecture: str) -> tuple[str, ...]:
-    """Return the IDs of all that it needs: its image, then a machine's disk."""
+    """Return the IDs of a replica's image and, for a virtual machine, its disk."""
     return tuple(platforms.wanted(replica.workload, architecture))
 
 
 def digest(replica: Replica, host: Host) -> str:
-    """Return what `SPEC_LABEL` must say for a container to be kept."""
+    """Return the spec hash; a container whose `SPEC_LABEL` differs is replaced."""
     shape, is_strict = replacement.shape(replica.workload)
     fence = replica.term if is_strict else 0
-    place = [replica.deployment, replica.slot, image_id(replica, host.architecture)]
+    identity = [replica.deployment, replica.slot, image_id(replica, host.architecture)]
     if replica.workload.disk:  # a guest gets its secrets when it boots
-        place += [*image_ids(replica, host.architecture), replica.secrets]
+        identity += [*image_ids(replica, host.architecture), replica.secrets]
     elif secret_mounts.variables(replica.workload.secrets.values()):
-        place.append(replica.secrets)  # a program reads its variables once
+        identity.append(replica.secrets)  # a program reads its variables once
     elif secret_files.readable_paths(replica.workload):
-        place.append(replica.secrets)  # as a changed entry of `files` does
+        identity.append(replica.secrets)  # like a changed entry of `files`
     device = [host.fleet, host.node, host.secrets]
-    parts = (RENDERING, shape, is_strict, fence, place, device)
+    parts = (RENDERING, shape, is_strict, fence, identity, device)
     return hashlib.sha256(msgspec.json.encode(parts, order="deterministic")).hexdigest()
 
 
 def read_labels(labels: Mapping[str, str] | None, fleet: str) -> Labels | None:
-    """Return what the labels say, None unless they are whole and of this fleet."""
+    """Parse a container's labels; return None if incomplete or of another fleet."""
     if not labels or labels.get(FLEET_LABEL) != fleet:
         return None
     version, term = labels.get(REVISION_LABEL, ""), labels.get(TERM_LABEL, "")
@@ -170,7 +169,7 @@ def read_labels(labels: Mapping[str, str] | None, fleet: str) -> Labels | None:
 
 
 def read_attempt(labels: Mapping[str, str]) -> Attempt | None:
-    """Return which attempt of a run a container was made for, None for no run."""
+    """Return the job attempt that a container was created for, or None."""
     run, number = labels.get(RUN_LABEL, ""), labels.get(ATTEMPT_LABEL, "")
     if not run or not number.isdecimal():
         return None
@@ -180,20 +179,20 @@ def read_attempt(labels: Mapping[str, str]) -> Attempt | None:
 def render(
     replica: Replica,
     host: Host,
-    covers: Iterable[str] = (),
+    masks: Iterable[str] = (),
     known: Known = MappingProxyType({}),
     joint: Joint | None = None,
 ) -> dict[str, Any]:
-    """Return the body of Podman's create call for a replica.
+    """Return the body of Podman's create request for a replica.
 
-    ``covers`` are places in it that get an empty folder (`node.containers.covers`),
-    ``known`` the devices that it asks for, ``joint`` its cable where this device has
-    them. Raises `ConfigError` for what no container can be made of.
+    ``masks`` are paths to hide behind an empty folder (`node.containers.masked_paths`),
+    ``devices`` the resolved host devices, and ``attachment`` its veth pair, if any.
+    Raises `ConfigError` for an invalid workload.
     """
     workload = replica.workload
     spec: dict[str, Any] = {
         "name": name(replica),
-        # By ID: whoever re-tags an image on this device changes nothing.
+        # By ID, so that retagging an image on the device has no effect.
         "image": image_id(replica, host.architecture).removeprefix("sha256:"),
         "labels": _labels(replica, host) | _device_label(known),
         "env": dict(workload.env) | _environment(replica, host),
@@ -201,7 +200,7 @@ def render(
         "mounts": [
             *_bind_mounts(workload),
             *map(_in_memory, workload.tmpfs),
-            *map(_cover, covers),
+            *map(_mask, masks),
             *_secret_mounts(replica, host),
             *_telemetry_mount(replica, host),
             *_file_mounts(replica, host),
@@ -216,8 +215,8 @@ def render(
     }
     spec |= _process(workload, host) | _security(workload)
     spec |= _restart(replica)
-    joined = joining.render(replica, joint)
-    merged = {key: _joined(spec.get(key), each) for key, each in joined.items()}
+    network = joining.render(replica, joint)
+    merged = {key: _merge(spec.get(key), value) for key, value in network.items()}
     spec = _with_hardware(spec | merged, workload, known)
     if workload.disk:
         disk = image_ids(replica, host.architecture)[-1]
@@ -225,31 +224,33 @@ def render(
     return spec
 
 
-def folder(asked: Tmpfs) -> bytes:
-    """Return an archive that gives the image's folder the mode asked for in memory.
+def folder(tmpfs: Tmpfs) -> bytes:
+    """Return a tar archive that sets the mode of a tmpfs mount point in the image.
 
-    runc (1.1) passes the mode on to a folder that the image lacks, and leaves it as it
-    is on one that is there: then only root could write to ``/run``.
+    runc 1.1 applies the mode only if the image lacks the folder, which would leave
+    ``/run`` writable by root only.
 
-    Nothing follows its end, as `tarfile` would fill it up: Podman stops reading there,
-    and now and then fails with "broken pipe" over what is left.
+    The archive has no padding, unlike one from `tarfile`: Podman stops reading at the
+    end marker, and padding sometimes causes a "broken pipe" error.
     """
     entry = tarfile.TarInfo("./")
-    entry.type, entry.mode = tarfile.DIRTYPE, asked.mode or ANYBODY
+    entry.type, entry.mode = tarfile.DIRTYPE, tmpfs.mode or ANYBODY
     return entry.tobuf() + END_OF_ARCHIVE
 
 
 def volume_name(deployment: str, source: str) -> str:
     """Return Podman's name of a deployment's named volume: ``tutti-web_files``.
 
-    Two deployments that both say ``data`` do not share it.
+    The prefix keeps same-named volumes of different deployments apart.
     """
     return f"{PREFIX}-{deployment}_{source}"
 
 
 def _labels(replica: Replica, host: Host) -> dict[str, str]:
-    found = replica.attempt
-    run = {RUN_LABEL: found.run, ATTEMPT_LABEL: str(found.number)} if found else {}
+    attempt = replica.attempt
+    run = (
+        {RUN_LABEL: attempt.run, ATTEMPT_LABEL: str(attempt.number)} if attempt else {}
+    )
     return run | {
         FLEET_LABEL: host.fleet,
         SLOT_LABEL: replica.slot,
@@ -262,24 +263,26 @@ def _labels(replica: Replica, host: Host) -> dict[str, str]:
 
 
 def _with_hardware(
-    spec: dict[str, Any], workload: Workload, known: Known
+    spec: dict[str, Any], workload: Workload, devices: Known
 ) -> dict[str, Any]:
-    """Add what a container gets of this device, and what lets it read that."""
-    hardware = passthrough.render(known if workload.disk else workload.devices, known)
+    """Add host devices to the spec, and the SELinux option needed for host access."""
+    hardware = passthrough.render(
+        devices if workload.disk else workload.devices, devices
+    )
     if workload.security.read_only:
         hardware["mounts"].append(_shared_memory(spec))
     has_binds = any(each["Type"] == "bind" for each in hardware["mounts"])
     if _bind_mounts(workload) or has_binds or workload.telemetry:
-        # SELinux keeps containers from files and sockets of the device. To label those
-        # anew would take them from the device's own programs.
+        # SELinux blocks containers from the host's files and sockets. Relabelling them
+        # would lock out the host's own programs.
         hardware["selinux_opts"] = ["disable"]
     return spec | {key: [*spec.get(key, ()), *each] for key, each in hardware.items()}
 
 
 def _shared_memory(spec: Mapping[str, Any]) -> dict[str, Any]:
-    """Return a /dev/shm that can be written to, as Podman before 4.7 left it.
+    """Return a writable /dev/shm mount, as Podman before 4.7 provided by default.
 
-    Databases and browsers need it, and nothing of the image is in it.
+    Databases and browsers need it, and it hides nothing of the image.
     """
     size = f"size={spec.get('shm_size') or SHARED_MEMORY}"
     return {
@@ -298,14 +301,18 @@ def _shared_memory(spec: Mapping[str, Any]) -> dict[str, Any]:
     }
 
 
-def _device_label(known: Known) -> dict[str, str]:
-    numbers = passthrough.numbers(known)
+def _device_label(devices: Known) -> dict[str, str]:
+    numbers = passthrough.numbers(devices)
     return {DEVICES_LABEL: numbers} if numbers else {}
 
 
 def _environment(replica: Replica, host: Host) -> dict[str, str]:
-    found = replica.attempt
-    run = {"EDGE_RUN": found.run, "EDGE_ATTEMPT": str(found.number)} if found else {}
+    attempt = replica.attempt
+    run = (
+        {"EDGE_RUN": attempt.run, "EDGE_ATTEMPT": str(attempt.number)}
+        if attempt
+        else {}
+    )
     run |= {"EDGE_TOPIC": replica.message.topic} if replica.message else {}
     return run | {
         "EDGE_NODE": host.node,
@@ -317,7 +324,7 @@ def _environment(replica: Replica, host: Host) -> dict[str, str]:
 
 
 def _process(workload: Workload, host: Host) -> dict[str, Any]:
-    asked: dict[str, Any] = {
+    fields: dict[str, Any] = {
         "command": list(workload.command),
         "entrypoint": list(workload.entrypoint),
         "user": workload.user,
@@ -328,40 +335,44 @@ def _process(workload: Workload, host: Host) -> dict[str, Any]:
         "sysctl": dict(workload.sysctls),
         "r_limits": _ulimits(workload, host),
     }
-    return {key: value for key, value in asked.items() if value}
+    return {key: value for key, value in fields.items() if value}
 
 
-def _signal_number(word: str) -> int:
-    """Return Linux's number of ``SIGTERM``, ``TERM`` or ``15``; 0 for no word."""
-    if word.isdecimal():
-        return int(word)
-    number = SIGNALS.get(word.removeprefix("SIG"), 0)
-    if word and not number:
-        known = ", ".join(SIGNALS)
-        raise ConfigError(f"cannot stop by signal {word!r}: use one of {known}")
+def _signal_number(signal: str) -> int:
+    """Return the Linux number for ``SIGTERM``, ``TERM`` or ``15``; 0 for ""."""
+    if signal.isdecimal():
+        return int(signal)
+    number = SIGNALS.get(signal.removeprefix("SIG"), 0)
+    if signal and not number:
+        supported = ", ".join(SIGNALS)
+        raise ConfigError(f"cannot stop by signal {signal!r}: use one of {supported}")
     return number
 
 
 def _security(workload: Workload) -> dict[str, Any]:
-    wanted = workload.security
+    security = workload.security
     # podman-py drops security_opt=["no-new-privileges"] in silence; this is the field
     # the API reads.
     secured: dict[str, Any] = {
         "cap_drop": ["all"],
-        "cap_add": [f"CAP_{word.removeprefix('CAP_')}" for word in wanted.capabilities],
-        "no_new_privileges": not wanted.privileges,
-        "read_only_filesystem": wanted.read_only,
+        "cap_add": [
+            f"CAP_{word.removeprefix('CAP_')}" for word in security.capabilities
+        ],
+        "no_new_privileges": not security.privileges,
+        "read_only_filesystem": security.read_only,
     }
     return (
-        secured if wanted.seccomp else secured | {"seccomp_profile_path": "unconfined"}
+        secured
+        if security.seccomp
+        else secured | {"seccomp_profile_path": "unconfined"}
     )
 
 
-def _joined(one: Any, other: Any) -> Any:  # noqa: ANN401 - any part of a document
-    """Return both lists, both objects, or the one that is there."""
-    if one is None:
-        return other
-    return one | other if isinstance(one, dict) else [*one, *other]
+def _merge(base: Any, extra: Any) -> Any:  # noqa: ANN401 - any part of a document
+    """Merge two lists or two dicts; ``base`` may be None."""
+    if base is None:
+        return extra
+    return base | extra if isinstance(base, dict) else [*base, *extra]
 
 
 def _restart(replica: Replica) -> dict[str, Any]:
@@ -371,15 +382,15 @@ def _restart(replica: Replica) -> dict[str, Any]:
 
 
 def _limits(resources: Resources, host: Host) -> dict[str, Any]:
-    """Return what the kernel is to hold; other limits than the default are kept.
+    """Return the cgroup limits, dropping the default pids limit if it is unsupported.
 
-    With those Podman refuses, and says what is missing. 0 is no limit: left out, Podman
-    has one of its own.
+    An explicit limit is kept, so that Podman fails and names the missing controller. 0
+    means unlimited; if it were omitted, Podman would apply its own default.
     """
     is_counted = "pids" not in host.unlimited or resources.pids != Resources().pids
     limits: dict[str, Any] = {"pids": {"limit": resources.pids if is_counted else 0}}
     if resources.memory:
-        # The same for memory and swap: a limit that spills onto flash is none.
+        # Swap counts toward the limit, so a container cannot spill onto flash.
         limits["memory"] = {"limit": resources.memory, "swap": resources.memory}
     if resources.cpus:
         # nano_cpus is ignored by the service; quota and period are not.
@@ -408,24 +419,24 @@ def _secret_mounts(replica: Replica, host: Host) -> list[dict[str, Any]]:
 
 
 def telemetry_folder(replica: Replica, host: Host) -> str:
-    """Return the folder on the device of the socket for a workload's own figures.
+    """Return the host folder of the socket for a workload's custom metrics.
 
-    On disk, not in /run: a container that is started after a power cut mounts it.
+    It is on disk, not in /run, so that it can still be mounted after a power cut.
     """
     return f"{host.published}/{replica.deployment}/{replica.workload.name}"
 
 
 def _file_mounts(replica: Replica, host: Host) -> list[dict[str, Any]]:
     targets = replica.workload.files
-    places = config_mounts.places(host.files, name(replica), targets)
-    return [_mount(place, target, SECRET_OPTIONS) for target, place in places.items()]
+    paths = config_mounts.places(host.files, name(replica), targets)
+    return [_mount(path, target, SECRET_OPTIONS) for target, path in paths.items()]
 
 
 def _run_mounts(replica: Replica, host: Host) -> list[dict[str, Any]]:
-    found = run_mounts.places(host.handed, replica)
+    paths = run_mounts.places(host.handed, replica)
     return [
-        _mount(place, target, ("rbind", "rw" if is_written else "ro", *HANDED_OPTIONS))
-        for target, (place, is_written) in found.items()
+        _mount(path, target, ("rbind", "rw" if is_written else "ro", *HANDED_OPTIONS))
+        for target, (path, is_written) in paths.items()
     ]
 
 
@@ -439,14 +450,14 @@ def _telemetry_mount(replica: Replica, host: Host) -> list[dict[str, Any]]:
 def _ulimits(workload: Workload, host: Host) -> list[dict[str, Any]]:
     if not workload.ulimits:
         return []  # Podman's own defaults, which a device may have set
-    usual = {name: Ulimit(soft=most, hard=most) for name, most in host.ulimits}
+    defaults = {name: Ulimit(soft=limit, hard=limit) for name, limit in host.ulimits}
     return [
         {
             "type": name,
             "soft": UNLIMITED if each.soft < 0 else each.soft,
             "hard": UNLIMITED if each.hard < 0 else each.hard,
         }
-        for name, each in sorted({**usual, **workload.ulimits}.items())
+        for name, each in sorted({**defaults, **workload.ulimits}.items())
     ]
 
 
@@ -463,11 +474,11 @@ def _in_memory(folder: Tmpfs) -> dict[str, Any]:
     }
 
 
-def _cover(place: str) -> dict[str, Any]:
+def _mask(path: str) -> dict[str, Any]:
     return {
         "Type": "tmpfs",
         "Source": "tmpfs",
-        "Destination": place,
+        "Destination": path,
         "Options": list(COVER_OPTIONS),
     }
 

@@ -1,8 +1,8 @@
-"""Where a container that sees a parent of private folders gets an empty one instead.
+"""Computes the paths to mask when a container mounts a parent of private folders.
 
-``/:/host`` shows a device's whole file system, and there is good use for it. What Tutti
-and Podman keep in it is covered: at each such place inside the container lies an empty
-folder that nobody writes to. Paths here are words between slashes, without links.
+Mounting ``/:/host`` is legitimate, but must not expose Tutti's or Podman's state. Each
+such folder is masked in the container by an empty read-only one. Paths here are plain
+strings with symlinks already resolved.
 """
 
 from collections.abc import Iterable, Sequence
@@ -12,40 +12,40 @@ from edge.trust.host import is_within
 
 
 class Shown(NamedTuple):
-    """One mount of a container: what of the device, "" for nothing, and where."""
+    """A mount's host path ("" for a named volume) and its path in the container."""
 
     source: str
     target: str
 
 
 def places(mounts: Sequence[Shown], private: Iterable[str]) -> tuple[str, ...]:
-    """Return where an empty folder keeps ``private`` ones from being seen."""
-    found = {
+    """Return the container paths to mask so that ``private`` folders stay hidden."""
+    paths = {
         _below(mount.target, folder.removeprefix(mount.source.rstrip("/")))
         for mount in mounts
         for folder in private
         if mount.source and folder != mount.source and is_within(folder, mount.source)
-        if _is_seen(mount, folder, mounts)
+        if _is_visible(mount, folder, mounts)
     }
-    return tuple(sorted(each for each in found if not _is_inside(each, found)))
+    return tuple(sorted(each for each in paths if not _is_inside(each, paths)))
 
 
-def covered(mounts: Iterable[Shown], places: Iterable[str]) -> tuple[str, ...]:
-    """Return which folders of the device lie under these empty ones."""
-    found = (
-        _below(mount.source, place.removeprefix(mount.target.rstrip("/")))
-        for place in places
+def covered(mounts: Iterable[Shown], masks: Iterable[str]) -> tuple[str, ...]:
+    """Return the host folders that lie under the given masks."""
+    paths = (
+        _below(mount.source, mask.removeprefix(mount.target.rstrip("/")))
+        for mask in masks
         for mount in mounts
-        if mount.source and is_within(place, mount.target)
+        if mount.source and is_within(mask, mount.target)
     )
-    return tuple(found)
+    return tuple(paths)
 
 
-def _is_seen(mount: Shown, folder: str, mounts: Iterable[Shown]) -> bool:
-    """Return whether no other mount lies over the folder already."""
-    place = _below(mount.target, folder.removeprefix(mount.source.rstrip("/")))
+def _is_visible(mount: Shown, folder: str, mounts: Iterable[Shown]) -> bool:
+    """Return whether the folder is not already hidden by another mount."""
+    path = _below(mount.target, folder.removeprefix(mount.source.rstrip("/")))
     return not any(
-        is_within(place, other.target) and is_within(other.target, mount.target)
+        is_within(path, other.target) and is_within(other.target, mount.target)
         for other in mounts
         if other.target != mount.target
     )
@@ -55,6 +55,6 @@ def _below(target: str, rest: str) -> str:
     return f"{target.rstrip('/')}{rest}"
 
 
-def _is_inside(place: str, places: Iterable[str]) -> bool:
-    """An empty folder has no room for another one in it."""
-    return any(place != other and is_within(place, other) for other in places)
+def _is_inside(path: str, masks: Iterable[str]) -> bool:
+    """Return whether a path is inside another mask, where it cannot be mounted."""
+    return any(path != other and is_within(path, other) for other in masks)

@@ -47,7 +47,6 @@ class ImageVolumeMounts:
     """The image volumes of one fleet's containers on this device."""
 
     def __init__(self, api: PodmanApi, fleet: str) -> None:
-        """Nothing is asked before the first call."""
         self._api = api
         self._fleet = fleet
         self._store = VolumeStore(api)
@@ -73,7 +72,9 @@ class ImageVolumeMounts:
                 # An older release prepared it; started, it would hide the slot's data.
                 return replace(container, spec="")
             lock = self._lock(inspected.slot)
-            if lock.acquire(blocking=False):  # otherwise the next look adopts them
+            if lock.acquire(
+                blocking=False
+            ):  # otherwise the next observation adopts them
                 try:
                     self._adopt(inspected)
                 finally:
@@ -239,21 +240,21 @@ class ImageVolumeMounts:
             answer = self._api.call(request, missing_is_fine=True)
         except RuntimeFailure:  # a damaged container must still be removable
             return None
-        shown = {} if answer.status == NOT_FOUND else answer.json()
-        labels = (shown.get("Config") or {}).get("Labels") or {}
+        details = {} if answer.status == NOT_FOUND else answer.json()
+        labels = (details.get("Config") or {}).get("Labels") or {}
         identity = container_spec.read_labels(labels, self._fleet)
         if identity is None:
             return None
         mounts = [
             each
-            for each in shown.get("Mounts") or ()
+            for each in details.get("Mounts") or ()
             if each["Type"] == "volume"
             and (
                 stored_volumes.is_anonymous(each["Name"])
                 or stored_volumes.is_generated(each["Name"])
             )
         ]
-        is_unused = shown["State"]["StartedAt"].startswith(NEVER) and all(
+        is_unused = details["State"]["StartedAt"].startswith(NEVER) and all(
             volume_store.has_no_files(each["Source"])
             for each in mounts
             if stored_volumes.is_anonymous(each["Name"])
@@ -261,7 +262,7 @@ class ImageVolumeMounts:
         return _Inspected(
             slot=identity.slot,
             version=identity.version,
-            is_running=shown["State"]["Running"],
+            is_running=details["State"]["Running"],
             volumes={
                 image_volumes.normalize(e["Destination"]): e["Name"] for e in mounts
             },

@@ -1,7 +1,4 @@
-"""Says where a path is, and what else it is called, by the kernel's list of mounts.
-
-Pure: the text of /proc/self/mountinfo (proc(5)) comes in as an argument.
-"""
+"""Parses /proc/self/mountinfo (proc(5)) to find a path's mount and its aliases."""
 
 from typing import NamedTuple
 
@@ -11,7 +8,7 @@ ESCAPES = {r"\040": " ", r"\011": "\t", r"\012": "\n", r"\134": "\\"}
 
 
 class Mount(NamedTuple):
-    """One mount: where, which file system, its options."""
+    """A mount point, its file system type and its options."""
 
     point: str
     kind: str
@@ -27,7 +24,7 @@ class _Origin(NamedTuple):
 
 
 def mount_of(mountinfo: str, path: str) -> Mount | None:
-    """Return the mount ``path`` is on, the last one made there if several."""
+    """Return the mount that contains ``path``; the topmost if several are stacked."""
     mounts = [each for line in mountinfo.splitlines() if (each := _parse(line))]
     above = [each for each in mounts if _is_at_or_below(path, each.point)]
     # Equal points: the later line covers the earlier; max() keeps the first of equals.
@@ -41,14 +38,14 @@ def names_of(mountinfo: str, path: str) -> tuple[str, ...]:
     """
     origins = [each for line in mountinfo.splitlines() if (each := _origin(line))]
     above = [each for each in origins if _is_at_or_below(path, each.point)]
-    mine = max(reversed(above), key=lambda each: len(each.point), default=None)
-    if mine is None:
+    own = max(reversed(above), key=lambda each: len(each.point), default=None)
+    if own is None:
         return (path,)
-    inside = _joined(mine.root, path.removeprefix(mine.point.rstrip("/")))
+    inside = _joined(own.root, path.removeprefix(own.point.rstrip("/")))
     others = (
         _joined(each.point, inside.removeprefix(each.root.rstrip("/")))
         for each in origins
-        if each.disk == mine.disk and _is_at_or_below(inside, each.root)
+        if each.disk == own.disk and _is_at_or_below(inside, each.root)
     )
     return tuple(dict.fromkeys((path, *others)))
 
@@ -67,8 +64,8 @@ def _joined(folder: str, rest: str) -> str:
 
 
 def _parse(line: str) -> Mount | None:
-    before, found, after = line.partition(SEPARATOR)
-    if not found:
+    before, separator, after = line.partition(SEPARATOR)
+    if not separator:
         return None
     kind, _, rest = after.partition(" ")
     options = rest.rpartition(" ")[2]

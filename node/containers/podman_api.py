@@ -1,14 +1,13 @@
-"""One request to Podman's API socket, and the one place its failures are named.
+"""A minimal client for Podman's API socket, with all its error handling.
 
-The only import of podman-py, and of it only the session over a Unix socket
-(`podman.api.client`): its domain objects cost 4 MiB of memory and 150 ms of start for
-what is one JSON body each. Every request is a connection of its own: the service of a
-socket-activated Podman leaves when idle, and a kept connection keeps it for ever.
+This is the only module that imports podman-py, and it uses only the Unix socket session
+(`podman.api.client`). The library's domain objects would cost 4 MiB of memory and 150
+ms at startup. Each request opens its own connection, because an open one would keep a
+socket-activated Podman from exiting when idle.
 
-Calls block, so `call` makes them in a thread of their own. Not in a pool: a pool is
-full when a handful of pulls wait for a slow registry, and then no crash is repaired; it
-keeps its threads' memory when idle; and it holds up the end of the process until its
-last call returns. A thread costs 0.1 ms, and these are daemons.
+Requests block, so `run_in_thread` gives each a daemon thread (0.1 ms). A pool would
+fill up with slow pulls and block crash recovery, keep its memory when idle, and delay
+the process's exit.
 """
 
 import asyncio
@@ -32,9 +31,9 @@ if TYPE_CHECKING:
     from podman.api.client import APIClient, APIResponse
 
 VERSION = "4.0.0"
-"""The oldest API we speak; Podman 4.0 and later serve it, 5.x too."""
+"""The oldest supported API version; Podman 4.0 and later serve it, including 5.x."""
 ANSWER_MAX = 16 * MIB
-"""Bytes of an answer: a list of a thousand containers takes about one MiB."""
+"""A list of a thousand containers takes about one MiB."""
 CHUNK = 64 * 1024
 CONNECT_AFTER = 10.0
 """Seconds for the socket to accept; the kernel does it before the service runs."""
@@ -42,15 +41,14 @@ REPLY_AFTER = 60.0
 """Seconds for an ordinary answer; a start on a small busy board takes 5."""
 COMPLAINT_MAX = 500
 MISSING = re.compile(r"statfs (/.{0,400}): no such file or directory")
-"""How Podman says that a path of a manifest's `volumes` is not there."""
+"""Podman's error for a host path in `volumes` that does not exist."""
 GUESSERS = ("chardet", "charset_normalizer")
-"""Guess in which encoding text is. We read bytes; without them requests takes 3 MiB
-less."""
+"""Optional imports of requests that we do not need; hiding them saves 3 MiB."""
 OK, NOT_MODIFIED, REFUSED, NOT_FOUND, SERVER_FAILED = 200, 304, 400, 404, 500
 
 
 class Reply(NamedTuple):
-    """What the service said: HTTP status and body."""
+    """The HTTP status and body of a Podman API response."""
 
     status: int
     body: bytes
@@ -64,9 +62,10 @@ class Reply(NamedTuple):
 
 
 class Call(NamedTuple):
-    """One call: ``path`` is below ``/libpod``; ``within`` is seconds of silence.
+    """A Podman API request; ``path`` is below ``/libpod``.
 
-    A ``body`` of bytes is an archive, all others are sent as JSON.
+    ``within`` is the read timeout in seconds. A ``body`` of bytes is sent as a tar
+    archive, any other as JSON.
     """
 
     method: str
@@ -77,19 +76,21 @@ class Call(NamedTuple):
 
 
 UNLISTED = "__"
-"""How names end of containers through which a volume is copied."""
+"""Name suffix of temporary helper containers, such as those that copy a volume."""
 CONTAINERS = Call(
     "GET", "/containers/json", {"all": "true", "filters": '{"name":["[^_]_?$"]}'}
 )
-"""All others: a list with one of them would wait until its copy is over, and Podman 4
-cannot leave out by a label."""
+"""Lists all containers except helpers, which would block the list while they copy.
+
+The filter uses names, because Podman 4 cannot exclude by label.
+"""
 
 
 class PodmanApi:
-    """The service behind one socket."""
+    """A client for one Podman API socket."""
 
     def __init__(self, url: str) -> None:
-        """Remember where (``unix:///run/podman/podman.sock``); connect to nothing."""
+        """Store the URL (``unix:///run/podman/podman.sock``) without connecting."""
         self.url = url
         self._session: APIClient | None = None
 
@@ -99,17 +100,17 @@ class PodmanApi:
             self._session = _client_class()(base_url=self.url, version=VERSION)
 
     def call(self, request: Call, *, missing_is_fine: bool = False) -> Reply:
-        """Make one request and return its answer.
+        """Send one request and return the response.
 
-        Raises `Unreachable` when nobody answers, `RuntimeFailure` when Podman could not
-        do it; what does not exist is a failure too, unless ``missing_is_fine``.
+        Raises `Unreachable` if Podman does not respond, and `RuntimeFailure` for an
+        error status. A 404 is an error unless ``missing_is_fine``.
         """
-        answer = self._exchange(request)
-        is_missing = answer.status == NOT_FOUND and missing_is_fine
-        if answer.status >= REFUSED and not is_missing:
-            what = f"{request.method} {request.path}"
-            raise RuntimeFailure(f"cannot {what}: {complaint(answer)}")
-        return answer
+        response = self._exchange(request)
+        is_missing = response.status == NOT_FOUND and missing_is_fine
+        if response.status >= REFUSED and not is_missing:
+            operation = f"{request.method} {request.path}"
+            raise RuntimeFailure(f"cannot {operation}: {complaint(response)}")
+        return response
 
     def _exchange(self, request: Call) -> Reply:
         try:
@@ -119,17 +120,17 @@ class PodmanApi:
             if isinstance(cause, FileNotFoundError | ConnectionRefusedError):
                 raise self._unreachable(cause) from error
             if isinstance(cause, TimeoutError):
-                problem = f"cannot wait for Podman's {request.path}: nothing came in "
+                problem = f"cannot get Podman's {request.path}: timed out after "
                 raise Unreachable(f"{problem}{request.within:g} s") from error
-        # It was about to leave and closed on us; its socket starts it again. All we
-        # ask for may be asked twice.
+        # Podman closed the connection while exiting; its socket starts it again. All
+        # our requests are safe to repeat.
         try:
             return self._send(request)
         except OSError as error:
             raise self._unreachable(_root_cause(error)) from error
 
     def _send(self, request: Call) -> Reply:
-        """Send and read; whatever fails on the way is an OSError."""
+        """Send a request and read the response; transport errors raise `OSError`."""
         self.load()
         assert self._session is not None  # noqa: S101 - load() made it
         body, kind = request.body, "application/json"
@@ -165,15 +166,15 @@ class PodmanApi:
         return Unreachable(f"cannot reach Podman at {self.url}: {cause}; {advice}")
 
 
-def complaint(answer: Reply) -> str:
-    """Return what Podman said went wrong, in one line."""
+def complaint(response: Reply) -> str:
+    """Return Podman's error message as one line."""
     try:
-        said = msgspec.json.decode(answer.body)
-        text = str(said["message"])
+        body = msgspec.json.decode(response.body)
+        text = str(body["message"])
     except (msgspec.MsgspecError, KeyError, TypeError):
-        text = answer.body.decode("utf-8", "replace") or f"status {answer.status}"
+        text = response.body.decode("utf-8", "replace") or f"status {response.status}"
     if missing := MISSING.search(text):
-        text = f"there is no {missing[1]} on this device: make it, or name a volume"
+        text = f"{missing[1]} does not exist on this device: create it, or use a volume"
     return " ".join(text.split())[:COMPLAINT_MAX]
 
 
@@ -189,7 +190,7 @@ def _read(reply: "APIResponse") -> bytes:
 
 
 def _root_cause(error: BaseException) -> BaseException:
-    """Return the first thing that went wrong below the wrappings of three libraries."""
+    """Return the innermost cause of an exception that three libraries have wrapped."""
     cause: BaseException | None = error
     while cause is not None:
         error, cause = cause, cause.__cause__ or cause.__context__
@@ -206,7 +207,7 @@ def _client_class() -> "type[APIClient]":
         spec = importlib.util.find_spec("podman")
         package = ModuleType("podman")
         package.__path__ = list((spec and spec.submodule_search_locations) or [])
-        package.__spec__ = spec  # or nobody can ask any more whether it is installed
+        package.__spec__ = spec  # keeps find_spec("podman") working
         sys.modules["podman"] = package
     with _hidden(*GUESSERS):
         from podman.api.client import APIClient
@@ -216,12 +217,12 @@ def _client_class() -> "type[APIClient]":
 
 @contextmanager
 def _hidden(*modules: str) -> Iterator[None]:
-    """Let an import do without what it can do without."""
+    """Make optional modules temporarily unimportable."""
     hidden = [each for each in modules if each not in sys.modules]
     sys.modules.update(dict.fromkeys(hidden))  # type: ignore[arg-type]
     try:
         with warnings.catch_warnings():
-            warnings.simplefilter("ignore")  # requests would rather have one
+            warnings.simplefilter("ignore")  # requests warns that they are missing
             yield
     finally:
         for each in hidden:
@@ -233,9 +234,9 @@ T = TypeVar("T")
 
 
 async def call(function: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
-    """Return what ``function`` returns, or raise what it raises.
+    """Run a blocking function in a new daemon thread and await its result.
 
-    Cancelled, this stops waiting; the call itself goes on to its own end.
+    Cancelling stops the wait, but the function runs to completion.
     """
     loop = asyncio.get_running_loop()
     future: asyncio.Future[T] = loop.create_future()
@@ -243,13 +244,13 @@ async def call(function: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T
     def work() -> None:
         try:
             result = function(*args, **kwargs)
-        except Exception as error:  # noqa: BLE001 - handed to whoever waits
-            tell(future.set_exception, error)
+        except Exception as error:  # noqa: BLE001 - re-raised in the awaiting task
+            post(future.set_exception, error)
         else:
-            tell(future.set_result, result)
+            post(future.set_result, result)
 
-    def tell(deliver: Callable[..., None], outcome: object) -> None:
-        with suppress(RuntimeError):  # the loop is closed: nobody waits any more
+    def post(deliver: Callable[..., None], outcome: object) -> None:
+        with suppress(RuntimeError):  # the event loop is closed
             loop.call_soon_threadsafe(_deliver, future, deliver, outcome)
 
     Thread(target=work, name=function.__name__, daemon=True).start()

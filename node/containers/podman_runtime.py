@@ -1,12 +1,12 @@
-"""`Runtime` over Podman's API: what to ask for, and how its answers are read.
+"""The `Runtime` implementation that uses Podman's API.
 
-- A look is one list of containers and, for each wanted image not yet seen, whether it
-  is here and its `VOLUME` paths. The hot path of a deploy is create and start.
-- Images are created from by ID, so whoever moves a name on this device changes nothing.
-- A container whose monitor died can be removed only at the second try (Podman 4.3:
-  the first finds out that it is not running); see docs/adr/0009-crash-repair.md.
+- An observation lists the containers once, and checks each image not seen before for
+  presence and `VOLUME` paths. A deploy's hot path is create and start.
+- Containers are created by image ID, so retagging an image has no effect.
+- Removing a container whose conmon died takes two tries in Podman 4.3: the first only
+  detects that it has stopped. See docs/adr/0009-crash-repair.md.
 
-Calls block in podman-py; each runs in a thread of its own.
+Calls block in podman-py, so each runs in its own thread.
 """
 
 import asyncio
@@ -68,12 +68,12 @@ STOP_MAX = 3600.0 + STOP_MARGIN  # `Workload.stop_after` allows an hour
 COUNT_AFTER = 600.0
 """Seconds to read a large image's folders from a slow card."""
 WAKE_EVERY = 3.0
-"""Seconds; Podman's service stays for at least that long after a question."""
+"""Seconds; Podman's service stays up at least this long after a request."""
 LOG_AFTER = 5.0
-"""Seconds of silence in a log: a version is not given up for want of it."""
+"""Seconds to wait for a log, so that a missing log does not delay a rollback."""
 FRAME = 8
-"""Bytes before each piece of a log: its stream, three of nothing, its length."""
-ADDRESSES = ("IPAddress", "GlobalIPv6Address")  # where a container is asked, in order
+"""Each log frame starts with its stream ID, three zero bytes and its length."""
+ADDRESSES = ("IPAddress", "GlobalIPv6Address")  # in order of preference
 
 
 class _Listed(msgspec.Struct, frozen=True):
@@ -92,20 +92,20 @@ class _Listed(msgspec.Struct, frozen=True):
 
 
 class PodmanRuntime:
-    """Podman behind one socket, for one node of one fleet."""
+    """Runs one node's containers through a Podman socket."""
 
     def __init__(self, url: str, host: Host, private: Private | None = None) -> None:
-        """Remember where; nothing is connected or imported before the first call.
+        """Set up the runtime; nothing is connected or imported before the first call.
 
-        ``private`` is what containers must not see of this device.
+        ``private`` holds the host folders that containers must not see.
         """
         self._private = private or Private()
         self._store: Path | None = None
         self._registries: Mapping[str, Any] = {}
         self._api = PodmanApi(url)
-        self._last_runs = LastRuns(self._api)
+        self._exits = LastRuns(self._api)
         self._host = host
-        self._own_network = OwnNetwork(api=self._api)
+        self._ipv6_network = OwnNetwork(api=self._api)
         self.cables = Cables(Path(host.networks))
         self._images = ImageStore(self._api)
         self._image_volumes = ImageVolumeMounts(self._api, host.fleet)
@@ -116,14 +116,14 @@ class PodmanRuntime:
         self._woken_at = float("-inf")
 
     async def load(self) -> None:
-        """Import what the first call needs, off the loop; harmless to leave out."""
+        """Preload podman-py in a thread; optional, it only speeds up the first call."""
         await podman_api.call(self._api.load)
 
     def wake(self) -> None:
-        """Have Podman's service start: it will be needed in a moment.
+        """Start the socket-activated Podman service ahead of its use.
 
-        On an idle device that takes a tenth of a second: about as long as judging and
-        storing a deployment does.
+        That takes 0.1 s on an idle device, about as long as verifying and storing a
+        deployment.
         """
         now = asyncio.get_running_loop().time()
         if now - self._woken_at > WAKE_EVERY:
@@ -131,15 +131,15 @@ class PodmanRuntime:
             Thread(target=self._ping, name="wake", daemon=True).start()
 
     def _ping(self) -> None:
-        with suppress(EdgeError):  # whoever needs it will say so
+        with suppress(EdgeError):  # the next real request reports the error
             self._api.call(Call("GET", "/_ping"))
 
     async def observe(self, images: Iterable[str]) -> Sighting:
-        """Return our containers, and which of these image IDs are here."""
+        """Return Tutti's containers, and which of these image IDs are present."""
         return await podman_api.call(self._observe, tuple(sorted(images)))
 
     async def perform(self, action: ContainerAction) -> tuple[str, ...]:
-        """Do what an action says; return what Podman warned of."""
+        """Perform an action and return Podman's warnings."""
         match action:
             case Pull():
                 await self.pull(action.image, action.platform)
@@ -158,15 +158,15 @@ class PodmanRuntime:
         return ()
 
     async def pull(
-        self, image: Image, platform: PlatformImage, detour: Detour | None = None
+        self, image: Image, platform: PlatformImage, proxy: Detour | None = None
     ) -> str:
-        """Fetch what was signed for this device; refuse and remove anything else."""
-        return await podman_api.call(self._images.pull, image, platform, detour)
+        """Pull the signed image and return its ID; any other image is removed."""
+        return await podman_api.call(self._images.pull, image, platform, proxy)
 
     async def create(
         self, replica: Replica, replaces: Collection[Container] = ()
     ) -> tuple[str, ...]:
-        """Create a replica's container; return what Podman warned of.
+        """Create a replica's container and return Podman's warnings.
 
         It may take over the image volumes of the containers in ``replaces``.
         """
@@ -179,16 +179,16 @@ class PodmanRuntime:
             await asyncio.to_thread(self._files.write, name, texts)
         if replica.attempt:
             await asyncio.to_thread(run_files.prepare, self._host.handed, replica)
-        places = self._private.covers(replica.workload)
-        known = devfs.given(replica.workload)
-        joint = self.cables.joint(replica, container_spec.name(replica))
-        spec = container_spec.render(replica, self._host, places, known, joint)
+        masks = self._private.covers(replica.workload)
+        devices = devfs.given(replica.workload)
+        attachment = self.cables.joint(replica, container_spec.name(replica))
+        spec = container_spec.render(replica, self._host, masks, devices, attachment)
         if replica.workload.secrets:
             spec = await podman_api.call(self._adapt_to_secrets, spec, replica)
         return await podman_api.call(self._create_with_volumes, spec, replica, replaces)
 
     async def reload(self, action: Reload) -> None:
-        """Write files into a container that is there; tell its program if it runs."""
+        """Update a container's config files, and signal it if it is running."""
         texts = action.replica.workload.files
         await asyncio.to_thread(self._files.rewrite, action.name, texts)
         if action.signal:
@@ -197,18 +197,18 @@ class PodmanRuntime:
         await asyncio.to_thread(self._files.told, action.name, texts)
 
     async def start(self, container: str) -> None:
-        """Start a container; its own counter of repairs starts again with it.
+        """Start a container, which also resets Podman's restart counter.
 
-        One that covers a folder which is gone (it was in /run, before a power cut) can
-        never start again: it is removed, and the next look creates another. So is one
-        on a network that this device cannot have.
+        A container that can never start is removed, so that the next reconcile
+        recreates it. That happens if a masked folder is gone (from /run, after a power
+        cut) or if its network is unsupported.
         """
         try:
             await self._call(Call("POST", f"/containers/{container}/start"))
         except RuntimeFailure as error:
-            is_at_fault = self._own_network.is_at_fault
-            if await self._covers_nothing(container) or await podman_api.call(
-                is_at_fault, container, str(error)
+            caused_failure = self._ipv6_network.is_at_fault
+            if await self._has_stale_mask(container) or await podman_api.call(
+                caused_failure, container, str(error)
             ):
                 await self.remove(container)
             raise
@@ -240,41 +240,41 @@ class PodmanRuntime:
     async def address(self, container: str) -> str:
         """Return a running container's IP address, "" if it has none."""
         answer = await self._call(Call("GET", f"/containers/{container}/json"))
-        shown = answer.json()
-        labels = (shown.get("Config") or {}).get("Labels") or {}
+        details = answer.json()
+        labels = (details.get("Config") or {}).get("Labels") or {}
         if own := labels.get(cable.ADDRESS_LABEL):
             return str(own)
-        settings = shown.get("NetworkSettings") or {}
+        settings = details.get("NetworkSettings") or {}
         networks = (settings.get("Networks") or {}).values()
-        every = [settings, *networks]
-        found = [each.get(key) for key in ADDRESSES for each in every]
-        return str(next(filter(None, found), ""))
+        sources = [settings, *networks]
+        addresses = [each.get(key) for key in ADDRESSES for each in sources]
+        return str(next(filter(None, addresses), ""))
 
     async def identify(self, container: str) -> tuple[str, Path]:
-        """Return a container's full ID, and the file that names its first process."""
+        """Return a container's full ID and the path of its PID file."""
         answer = await self._call(Call("GET", f"/containers/{container}/json"))
-        shown = answer.json()
-        return str(shown["Id"]), Path(shown["PidFile"])
+        details = answer.json()
+        return str(details["Id"]), Path(details["PidFile"])
 
     async def execute(
         self, container: str, command: Iterable[str], *, within: float
     ) -> int:
         """Run a command in a container and return its exit code.
 
-        One that is still running blocks the next: it cannot be killed through the API,
-        and a pile of them would be the workload's end.
+        Fails while the previous command still runs: the API cannot kill commands, and
+        they would pile up until the workload fails.
         """
         await self._check_finished(container)
         body = {"Cmd": list(command), "AttachStdout": True, "AttachStderr": True}
-        made = await self._call(
+        created = await self._call(
             Call("POST", f"/containers/{container}/exec", body=body)
         )
-        session = str(made.json()["Id"])
+        session = str(created.json()["Id"])
         self._running_commands[container] = session
         await self._call(Call("POST", f"/exec/{session}/start", body={}, within=within))
-        ended = await self._call(Call("GET", f"/exec/{session}/json"))
+        finished = await self._call(Call("GET", f"/exec/{session}/json"))
         del self._running_commands[container]
-        return int(ended.json()["ExitCode"])
+        return int(finished.json()["ExitCode"])
 
     async def log(self, container: str, *, lines: int) -> bytes:
         """Return the last lines a container wrote, running or not."""
@@ -284,20 +284,20 @@ class PodmanRuntime:
         return _unframed(answer.body)
 
     async def written(self, container: str) -> int:
-        """Return how many bytes a container wrote into its own file system.
+        """Return the size of a container's writable layer, in bytes.
 
-        A file counts with its whole length. Podman reads those of the image as well.
+        Files count with their full length. Podman also scans the image, which is slow.
         """
         path, query = f"/containers/{container}/json", {"size": "true"}
         answer = await self._call(Call("GET", path, query, within=COUNT_AFTER))
         return int(answer.json().get("SizeRw") or 0)
 
     async def has_image(self, image_id: str) -> bool:
-        """Return whether an image is here at this moment, whoever brought it."""
+        """Ask Podman whether an image is present, bypassing the cache."""
         return await podman_api.call(self._images.has_now, image_id)
 
     async def discard(self, image_id: str, repositories: Collection[str]) -> bool:
-        """Remove an image if it has no names but ours; never by force."""
+        """Remove an image if all its names are Tutti's; never by force."""
         return await podman_api.call(
             self._images.discard, image_id, frozenset(repositories)
         )
@@ -309,33 +309,33 @@ class PodmanRuntime:
         return Path((await self.info())["store"]["graphRoot"])
 
     async def registries(self) -> Mapping[str, Any]:
-        """Return what this device's set-up says of registries, in Podman's words."""
+        """Return the host's registry configuration, as Podman reports it."""
         await self.store()
         return self._registries
 
     async def info(self) -> Mapping[str, Any]:
-        """Return what Podman says of itself; it takes half a second for that."""
-        found: Mapping[str, Any] = (await self._call(Call("GET", "/info"))).json()
-        own = map(found["store"].get, ("graphRoot", "runRoot", "volumePath"))
+        """Return Podman's ``/info`` response, which takes about half a second."""
+        info: Mapping[str, Any] = (await self._call(Call("GET", "/info"))).json()
+        own = map(info["store"].get, ("graphRoot", "runRoot", "volumePath"))
         self._private.add(*filter(None, own))
-        self._registries = found.get("registries") or {}
-        self._store = Path(found["store"]["graphRoot"])
-        return found
+        self._registries = info.get("registries") or {}
+        self._store = Path(info["store"]["graphRoot"])
+        return info
 
-    async def _covers_nothing(self, container: str) -> bool:
-        """Return whether what lies under one of its empty folders is gone."""
+    async def _has_stale_mask(self, container: str) -> bool:
+        """Return whether a host folder that the container masks no longer exists."""
         request = Call("GET", f"/containers/{container}/json")
         answer = await self._call(request, missing_is_fine=True)
         if answer.status == NOT_FOUND:
             return False
-        shown = answer.json()
+        details = answer.json()
         binds = [
             Shown(each["Source"], each["Destination"])
-            for each in shown.get("Mounts") or ()
+            for each in details.get("Mounts") or ()
             if each["Type"] == "bind"
         ]
-        places = shown["HostConfig"].get("Tmpfs") or ()
-        return not all(map(os.path.isdir, covers.covered(binds, places)))
+        masks = details["HostConfig"].get("Tmpfs") or ()
+        return not all(map(os.path.isdir, covers.covered(binds, masks)))
 
     async def _call(self, request: Call, *, missing_is_fine: bool = False) -> Reply:
         return await podman_api.call(
@@ -345,16 +345,18 @@ class PodmanRuntime:
     def _observe(self, images: tuple[str, ...]) -> Sighting:
         answer = self._api.call(podman_api.CONTAINERS)
         listed = _decode(answer, list[_Listed])
-        self._last_runs.only(entry.id for entry in listed)
+        self._exits.only(entry.id for entry in listed)
         self.logs.only(name for entry in listed for name in entry.names or ())
         self._files.only(name for entry in listed for name in entry.names or ())
         ours = [each for entry in listed if (each := self._container(entry))]
         self.cables.look(ours)
-        here = frozenset(image for image in images if self._images.has(image))
+        present = frozenset(image for image in images if self._images.has(image))
         return Sighting(
             containers=self._with_image_volumes(ours),
-            images=here,
-            volume_paths={e: paths for e in here if (paths := self._volume_paths(e))},
+            images=present,
+            volume_paths={
+                e: paths for e in present if (paths := self._volume_paths(e))
+            },
             used=frozenset(image_store.with_prefix(entry.image_id) for entry in listed)
             | {each.disk_id for each in ours if each.disk_id},
             foreign=len(listed) - len(ours),
@@ -382,7 +384,7 @@ class PodmanRuntime:
             return None
         labels = entry.labels or {}
         address = labels.get(cable.ADDRESS_LABEL, "")
-        last = self._last_runs.of(
+        last = self._exits.of(
             Run(entry.id, entry.state, entry.pid, entry.exit_code, entry.started_at)
         )
         return Container(
@@ -428,7 +430,7 @@ class PodmanRuntime:
             try:
                 self._api.call(request, missing_is_fine=True)
             except RuntimeFailure:
-                # The first try told Podman that the process is gone; this one removes.
+                # The first try made Podman notice the dead process; this one removes.
                 self._api.call(request, missing_is_fine=True)
 
     def _create_with_volumes(
@@ -446,15 +448,15 @@ class PodmanRuntime:
     def _create(
         self, spec: Mapping[str, Any], tmpfs: Iterable[Tmpfs]
     ) -> tuple[str, ...]:
-        joined = self._own_network.join(spec)
+        joined = self._ipv6_network.join(spec)
         request = Call("POST", "/containers/create", body=joined)
         try:
             answer = self._api.call(request)
         except RuntimeFailure:
-            # Its image may be gone: the next look asks instead of remembering.
+            # The image may be gone, so the next observation must check again.
             self._images.doubt(image_store.with_prefix(spec["image"]))
             self._images.doubt(spec["labels"].get(DISK_LABEL, ""))
-            if not self._was_half_made(spec["name"]):
+            if not self._remove_partial(spec["name"]):
                 raise
             answer = self._api.call(request)
         for each in tmpfs:
@@ -468,19 +470,18 @@ class PodmanRuntime:
         try:
             return self._secrets.adapt(spec, replica)
         except RuntimeFailure:
-            # Its image may be gone: the next look asks instead of remembering.
+            # The image may be gone, so the next observation must check again.
             self._images.doubt(image_store.with_prefix(spec["image"]))
             raise
 
-    def _was_half_made(self, name: str) -> bool:
-        """Remove what a power cut in the middle of a creation left under a name.
+    def _remove_partial(self, name: str) -> bool:
+        """Remove a half-created container, and return whether there was one.
 
-        Podman keeps its files and so its name, lists it nowhere, and would refuse the
-        name for ever.
+        After a power cut, Podman does not list it but would refuse its name forever.
         """
         path = f"/containers/{name}"
-        known = self._api.call(Call("GET", f"{path}/exists"), missing_is_fine=True)
-        if known.status != NOT_FOUND:
+        reply = self._api.call(Call("GET", f"{path}/exists"), missing_is_fine=True)
+        if reply.status != NOT_FOUND:
             return False
         request = Call("DELETE", path, query={"force": "true"})
         return self._api.call(request, missing_is_fine=True).status != NOT_FOUND
@@ -508,7 +509,7 @@ class PodmanRuntime:
             Call("GET", f"/exec/{session}/json"), missing_is_fine=True
         )
         if answer.status != NOT_FOUND and answer.json()["Running"]:
-            problem = "cannot run the health command: the one before has not ended"
+            problem = "cannot run the health command: the previous one is still running"
             raise RuntimeFailure(problem)
 
 
@@ -526,13 +527,13 @@ def _ports(entries: Iterable[Mapping[str, Any]]) -> Iterable[Port]:
             yield Port(
                 host=int(entry["host_port"]) + offset,
                 container=int(entry["container_port"]) + offset,
-                protocol=cast(Protocol, entry["protocol"]),  # Podman's words are ours
+                protocol=cast(Protocol, entry["protocol"]),  # the same values as ours
                 address=str(entry.get("host_ip") or ""),
             )
 
 
 def _unframed(body: bytes) -> bytes:
-    """Return a log without what says which stream each piece of it is of."""
+    """Strip the stream frame headers from a container log."""
     pieces, at = [], 0
     while len(body) >= at + FRAME:
         end = at + FRAME + int.from_bytes(body[at + 4 : at + FRAME], "big")

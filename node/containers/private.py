@@ -1,8 +1,8 @@
-"""The folders of this device that no container sees, by every name they have here.
+"""The host folders that no container may see, under all their paths.
 
-`edge.trust.host` refuses their usual names; this device may have been set up otherwise,
-and its links and mounts lead to them under more. What was believed before is not asked
-again: `Intake` asks for what is new, and a container gets covers when it is created.
+`edge.trust.host` rejects their default paths. A device may be configured differently,
+and symlinks and mounts add more paths. Accepted documents are not checked again:
+`Intake` checks new ones, and a container gets its masks when it is created.
 """
 
 import os
@@ -19,69 +19,69 @@ from node.settings import Settings
 MOUNTINFO = Path("/proc/self/mountinfo")
 SOCKET = "unix://"
 SHARED = 2
-"""Parts of ``/run`` and its kind: a socket there has no folder of its own."""
+"""Path parts of a folder such as ``/run``; for a socket there, only it is private."""
 
 
 class Private:
     """Tutti's and Podman's folders on one device."""
 
     def __init__(self, folders: Iterable[str] = ()) -> None:
-        """Know ``folders`` beside the usual ones."""
+        """Start with the default private folders plus ``folders``."""
         self._folders = {*host.FOLDERS, *folders}
 
     def add(self, *folders: str) -> None:
-        """Know more of them: Podman says itself where it keeps things."""
+        """Add private folders, such as the storage paths that Podman reports."""
         self._folders.update(each for each in folders if each.startswith("/"))
 
     def refusal(self, document: Document) -> Refused | None:
-        """Return why a new document must not count here, None where it may."""
+        """Return a refusal if a deployment mounts a private folder, or else None."""
         if not isinstance(document, Deployment) or not _has_paths(document.workloads):
             return None
         names = self._names()
         return host.refusal(document, lambda path: _folder_of(path, names))
 
     def covers(self, workload: Workload) -> tuple[str, ...]:
-        """Return where a workload's container gets an empty folder."""
+        """Return the paths to mask in a workload's container."""
         if not _has_paths([workload]):
             return ()
-        seen = [
+        volumes = [
             Shown(
                 os.path.realpath(each.source) if host.is_path(each.source) else "",
                 os.path.normpath(each.target),
             )
             for each in workload.volumes
         ]
-        # What other containers see is in there, too: /proc/PID/root. Who needs it asks
-        # for it by its own name, and `edgectl plan` says so.
+        # /proc/PID/root exposes other containers' files. A workload that needs /proc
+        # mounts it explicitly, and `edgectl plan` points that out.
         processes = mounts.names_of(_mountinfo(), host.PROCESSES)
-        # A folder that is not there cannot be covered, and shows nothing.
+        # A missing folder cannot be masked, and exposes nothing.
         private = filter(os.path.isdir, (*self._names(), *processes))
-        return covers.places(seen, private)
+        return covers.places(volumes, private)
 
     def _names(self) -> tuple[str, ...]:
-        """Return every name these folders have now, without links."""
+        """Return all current paths of the private folders, with symlinks resolved."""
         table = _mountinfo()
-        found = {
+        aliases = {
             name
             for folder in self._folders
             for name in mounts.names_of(table, os.path.realpath(folder))
         }
-        return tuple(sorted(found))
+        return tuple(sorted(aliases))
 
 
 def of(settings: Settings) -> Private:
-    """Return what is private by a device's settings."""
-    found = [str(each.absolute()) for each in (settings.state, settings.run)]
+    """Return the private folders for a device's settings."""
+    folders = [str(each.absolute()) for each in (settings.state, settings.run)]
     if settings.podman.startswith(SOCKET):
         socket = Path(settings.podman.removeprefix(SOCKET))
         is_shared = len(socket.parent.parts) <= SHARED
-        found.append(str(socket if is_shared else socket.parent))
-    return Private(found)
+        folders.append(str(socket if is_shared else socket.parent))
+    return Private(folders)
 
 
 def _has_paths(workloads: Iterable[Workload]) -> bool:
-    found = (volume.source for each in workloads for volume in each.volumes)
-    return any(map(host.is_path, found))
+    sources = (volume.source for each in workloads for volume in each.volumes)
+    return any(map(host.is_path, sources))
 
 
 def _folder_of(path: str, names: Iterable[str]) -> str:

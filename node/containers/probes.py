@@ -1,9 +1,9 @@
-"""Asks a replica whether it works: over HTTP, by a TCP connection, or by a command.
+"""Health check probes (liveness and readiness): HTTP, TCP or a command.
 
-HTTP is one GET with HTTP/1.1, no redirects followed: 200 to 399 is well. The answer is
-read up to its status line; a body of any size costs nothing. A library would cost more
-memory than all probes together.
-An outcome is a value: "" for well, else a sentence for people.
+The HTTP probe is one HTTP/1.1 GET without redirects; status 200 to 399 passes. Only the
+status line is read, so the body's size does not matter. An HTTP library would cost more
+memory than all probes together. A probe returns "" on success and an error message on
+failure.
 """
 
 import asyncio
@@ -29,15 +29,15 @@ Streams = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 
 
 class Prober:
-    """Asks replicas; remembers where each life of a container is reached."""
+    """Runs health checks, and caches the address of each container process."""
 
     def __init__(self, runtime: Runtime) -> None:
-        """Ask through ``runtime`` for addresses, and to run commands."""
+        """Use ``runtime`` to look up addresses and to run commands."""
         self._runtime = runtime
         self.took: dict[str, float] = {}
-        """Slot → seconds that its last answer took."""
+        """Slot → seconds that its last health check took."""
         self._addresses: dict[str, dict[str, str]] = {}
-        """Slot → address of each life: two, where an elder runs on."""
+        """Slot → address by process; a blue-green slot has two."""
 
     async def probe(
         self,
@@ -45,7 +45,7 @@ class Prober:
         workload: Workload,
         policy: Callable[[], EgressPolicy] = EgressPolicy,
     ) -> str:
-        """Return "" when the replica works, else why not; "" without a health check.
+        """Return why the health check failed, or "" if it passed or there is none.
 
         ``policy`` is only called for a probe that names a host.
         """
@@ -56,7 +56,7 @@ class Prober:
         began = clock()
         try:
             async with asyncio.timeout(health.timeout):
-                problem = await self._ask(container, workload, health, policy)
+                problem = await self._run_probe(container, workload, health, policy)
             self.took[container.slot] = clock() - began
             return problem
         except TimeoutError:
@@ -64,9 +64,9 @@ class Prober:
         except (TemporaryError, TrustError) as error:
             return str(error)
         except OSError as error:
-            return f"cannot connect to {_place(health)}: {_why(error)}"
+            return f"cannot connect to {_target(health)}: {_error_text(error)}"
 
-    async def _ask(
+    async def _run_probe(
         self,
         container: Container,
         workload: Workload,
@@ -82,32 +82,32 @@ class Prober:
             own = egress.published_ports(workload.ports, address)
             rules = policy()
             rules = replace(rules, published={**rules.published, **own})
-            at = Way(host, port, route=rules.route)
+            target = Way(host, port, route=rules.route)
         elif address:
-            at = Way(address, port)
+            target = Way(address, port)
         else:
             return "cannot connect: the replica has no address"
-        streams = await _connect(at, health.timeout)
+        streams = await _connect(target, health.timeout)
         if health.http:
-            return await _http(health.http, at, streams)
+            return await _http(health.http, target, streams)
         streams[1].close()
         return ""
 
     async def _address(self, container: Container, workload: Workload) -> str:
         if workload.network == "host":
             return LOOPBACK
-        known = self._addresses.get(container.slot, {})
-        address = known.get(container.life, "")
+        cached = self._addresses.get(container.slot, {})
+        address = cached.get(container.life, "")
         if not address:
             address = await self._runtime.address(container.id)
-            newest = list(known.items())[-1:]
+            newest = list(cached.items())[-1:]
             self._addresses[container.slot] = dict([*newest, (container.life, address)])
         return address
 
     async def _command(
         self, container: Container, workload: Workload, health: Health
     ) -> str:
-        # It may need a password, as its program does.
+        # The command may need the same secret variables as the main process.
         words = secret_mounts.entered(
             workload.secrets.values(),
             health.command,
@@ -117,10 +117,10 @@ class Prober:
         return "" if code == 0 else f"{health.command[0]} ended with exit code {code}"
 
 
-async def _connect(at: Way, within: float) -> Streams:
+async def _connect(target: Way, within: float) -> Streams:
     """Connect to the first permitted address that accepts the connection."""
     failure = OSError()
-    for _, address in await dial.resolve(at, within):
+    for _, address in await dial.resolve(target, within):
         try:
             return await asyncio.open_connection(
                 str(address[0]), int(address[1]), limit=LINE_MAX
@@ -130,10 +130,10 @@ async def _connect(at: Way, within: float) -> Streams:
     raise failure
 
 
-async def _http(url: str, at: Way, streams: Streams) -> str:
+async def _http(url: str, target: Way, streams: Streams) -> str:
     parts = urlsplit(url)
     path = (parts.path or "/") + (f"?{parts.query}" if parts.query else "")
-    request = f"GET {path} HTTP/1.1\r\nHost: {_host(at.host)}:{at.port}\r\n"
+    request = f"GET {path} HTTP/1.1\r\nHost: {_host(target.host)}:{target.port}\r\n"
     request += "User-Agent: tutti\r\nAccept: */*\r\nConnection: close\r\n\r\n"
     reader, writer = streams
     try:
@@ -143,22 +143,22 @@ async def _http(url: str, at: Way, streams: Streams) -> str:
         return "the answer is not HTTP"
     finally:
         writer.close()
-    return _judge(line)
+    return _check_status(line)
 
 
-def _place(health: Health) -> str:
-    """Return where a probe asks, as it was written: addresses change at each start."""
+def _target(health: Health) -> str:
+    """Return the probe's target as in the manifest; addresses change at each start."""
     return health.tcp or urlsplit(health.http).netloc or f":{HTTP_PORT}"
 
 
-def _why(error: OSError) -> str:
-    """Return what the kernel said; asyncio hides it behind its own words."""
+def _error_text(error: OSError) -> str:
+    """Return the kernel's error text, which asyncio replaces with its own."""
     if error.errno is None:
-        return "no address of it answers"
+        return "none of its addresses responds"
     return os.strerror(error.errno) if error.errno > 0 else str(error.strerror)
 
 
-def _judge(line: bytes) -> str:
+def _check_status(line: bytes) -> str:
     status = line[STATUS_AT]
     if not line.startswith(b"HTTP/1.") or not status.isdigit():
         return "the answer is not HTTP"

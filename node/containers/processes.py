@@ -1,13 +1,12 @@
-"""Processes of containers: sees them end at once, and ends those that Podman forgot.
+"""Watches container processes for exits, and kills orphans that Podman lost.
 
-A pidfd becomes readable when its process ends, also when nobody has reaped it yet: no
-polling, no parentage, no reused numbers.
+A pidfd becomes readable when its process exits, even before it is reaped. That needs no
+polling or parent relationship, and is safe against PID reuse.
 
-When somebody removes a container in the very moment it is started again, Podman 4.3
-drops it from its database while its monitor (conmon) and its process live on, holding
-its ports for ever. Podman cannot end them any more; the kernel can. Only what is
-certainly ours is touched: a conmon on this machine's own network whose container
-carries a name of ours and an ID that Podman does not know.
+If a container is removed just as it restarts, Podman 4.3 drops it from its database
+while its conmon and process keep running and hold their ports. They are killed only if
+they are certainly ours: a conmon in this network namespace, with a Tutti container name
+and an ID that Podman does not know.
 """
 
 import asyncio
@@ -25,11 +24,10 @@ from edge import files
 
 
 def is_alive(pid: int, container_id: str) -> bool:
-    """Return whether ``pid`` runs and is a process of that container.
+    """Return whether ``pid`` is running and belongs to that container.
 
-    The kernel writes the container's ID into the process's control group; a number that
-    was given to another process is told apart by it. Where /proc does not show other
-    users' processes, the number is believed.
+    The process's cgroup contains the container ID, which detects a reused PID. If /proc
+    hides other users' processes, the PID is trusted.
     """
     descriptor = _open(pid)
     if descriptor is None:
@@ -41,9 +39,9 @@ def is_alive(pid: int, container_id: str) -> bool:
 
 
 def started_at(pid: int) -> float | None:
-    """Return when a process began, in seconds of CLOCK_BOOTTIME, None for no process.
+    """Return a process's start time in CLOCK_BOOTTIME seconds, or None if it is gone.
 
-    Field 22 of /proc/PID/stat (proc(5)), counted from behind the command's name.
+    Reads field 22 of /proc/PID/stat (proc(5)), counting from after the command name.
     """
     stat = files.glance(f"/proc/{pid}/stat")
     if not stat:
@@ -53,33 +51,31 @@ def started_at(pid: int) -> float | None:
 
 
 def widest_limits() -> tuple[tuple[str, int], ...]:
-    """Return how wide limits of processes can be here, for those Podman always sets."""
+    """Return this host's hard limits for the ulimits that Podman always sets."""
     files = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
     count = resource.getrlimit(resource.RLIMIT_NPROC)[1]
-    usual = PROCESSES_MAX if count == resource.RLIM_INFINITY else count
-    return (("nofile", files), ("nproc", min(usual, PROCESSES_MAX)))
+    limit = PROCESSES_MAX if count == resource.RLIM_INFINITY else count
+    return (("nofile", files), ("nproc", min(limit, PROCESSES_MAX)))
 
 
 PROCESSES_MAX = 32_768
-"""The kernel's smallest pid_max: Podman allows itself, and so its containers, no more
-processes than there are numbers for."""
+"""The kernel's smallest pid_max, which also caps Podman's process limit."""
 
 
 class EndWatch:
-    """Calls ``on_end`` when one of the watched processes ends.
+    """Calls ``on_end`` when one of the watched processes exits.
 
-    An end is a hint to look again, no more: which it was, the next look shows.
+    The call only triggers a new observation, which shows which process it was.
     """
 
     def __init__(self, on_end: Callable[[], None]) -> None:
-        """Watch nothing yet."""
         self._on_end = on_end
         self._descriptors: dict[int, int] = {}
 
     def only(self, pids: Iterable[int]) -> None:
-        """Watch exactly these; one that has ended already counts as ending now.
+        """Watch exactly these PIDs; one that has already exited triggers the callback.
 
-        Call it inside a running event loop; with nothing to watch it closes all.
+        Call it inside a running event loop. With no PIDs, it closes all descriptors.
         """
         wanted = frozenset(pids)
         for pid in self._descriptors.keys() - wanted:
@@ -134,7 +130,7 @@ COMMAND_LINE_MAX = 64 * 1024  # bytes; conmon's is about 2 KiB
 
 
 class Monitor(Struct, frozen=True, kw_only=True):
-    """One conmon: its own process, its container's ID and name."""
+    """A conmon process, with the ID and name of the container it monitors."""
 
     pid: int
     container: str
@@ -142,17 +138,17 @@ class Monitor(Struct, frozen=True, kw_only=True):
 
 
 def monitors(prefix: str, proc: Path = PROC) -> tuple[Monitor, ...]:
-    """Return the conmons of this machine whose container's name begins so."""
+    """Return this machine's conmons whose container name starts with ``prefix``."""
     network = _network(proc / "self")
-    found = []
+    conmons = []
     for folder in proc.glob("[0-9]*"):
         monitor = _monitor(folder)
         is_ours = monitor is not None and monitor.name.startswith(prefix)
-        # Inside the unit's sandbox the kernel hides the network of others; a device
-        # that is sandboxed is no lab of several machines.
+        # The systemd sandbox hides other processes' network namespaces. A sandboxed
+        # daemon is never part of a lab with several devices on one machine.
         if monitor and is_ours and _network(folder) in {network, ""}:
-            found.append(monitor)
-    return tuple(sorted(found, key=lambda each: each.pid))
+            conmons.append(monitor)
+    return tuple(sorted(conmons, key=lambda each: each.pid))
 
 
 def unknown(
@@ -168,7 +164,7 @@ def unknown(
 
 
 def end(monitor: Monitor, proc: Path = PROC) -> None:
-    """Kill a container's first process, and the monitor if nothing else ends it."""
+    """Kill a container's main process and then its conmon."""
     for child in _children(monitor.pid, proc):
         _kill(child)
     _kill(monitor.pid)

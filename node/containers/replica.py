@@ -1,8 +1,7 @@
-"""The two things reconciling compares: a replica that should run, a container that is.
+"""The two sides that reconciliation compares: desired replicas, actual containers.
 
-`Container` is rebuilt from what Podman shows, labels included, at every look; nothing
-about a container is remembered elsewhere. Its *life* names one run of its process:
-another process id or another start is another life, whoever started it.
+A `Container` is rebuilt from Podman's list and labels at every observation; no
+container state is stored elsewhere.
 """
 
 from collections.abc import Mapping
@@ -17,13 +16,13 @@ Verdict = Literal["starting", "healthy", "unhealthy"]
 
 STARTABLE = frozenset({"created", "configured", "initialized", "exited", "stopped"})
 ELDER = " elder"
-"""Behind a slot: names the older one of its two copies."""
+"""Appended to a slot to identify the old (blue) replica of a blue-green rollout."""
 PASSING = frozenset({"stopping", "removing"})
-"""States Podman leaves by itself, unless its container monitor died."""
+"""States that Podman leaves by itself, unless the container's conmon died."""
 
 
 class Attempt(Struct, frozen=True, kw_only=True):
-    """One start of work that ends."""
+    """One attempt of a job run."""
 
     run: str
     """``night/backup@2026-12-18T02:00Z``, the same in every attempt."""
@@ -31,15 +30,15 @@ class Attempt(Struct, frozen=True, kw_only=True):
 
 
 class Message(Struct, frozen=True, kw_only=True):
-    """What a function is run for."""
+    """The message that triggers a function."""
 
     topic: str
-    """"" for one that came over HTTP, or with a call."""
+    """The MQTT topic; "" for an HTTP request or a remote call."""
     payload: bytes
 
 
 class Replica(Struct, frozen=True, kw_only=True):
-    """One replica this node should run, as signed and assigned."""
+    """A replica that this node should run, as signed and assigned."""
 
     slot: Slot
     deployment: DeploymentName
@@ -49,44 +48,46 @@ class Replica(Struct, frozen=True, kw_only=True):
     secrets: str = ""
     """Digest of the names and versions of its secrets, "" when it has none."""
     waits_for: str = ""
-    """Why it must not be started yet, as a sentence; "" when it may."""
+    """Why it cannot start yet, as a message for users; "" if it can."""
     starts_first: bool = False
-    """Whether it may run beside the one it replaces until it is healthy."""
+    """Whether it may run next to the replica it replaces until it is healthy."""
     is_proved: bool = False
-    """Whether this version has proved itself here, as its rollout asks."""
+    """Whether this revision has passed its bake time on this device."""
     is_elder: bool = False
-    """Whether it runs on beside the newer copy of its slot, until that is promoted."""
+    """Whether it is the old (blue) replica, kept until the new one is promoted."""
     rests: str = ""
-    """Why it is not to run for now, as a sentence: its hours are over."""
+    """Why it is paused outside its active hours, as a message for users."""
     attempt: Attempt | None = None
-    """Of work that ends: what is to be started, or runs; None while nothing is due."""
+    """For a job: the attempt that is due or running, or None."""
     inputs: tuple[str, ...] = ()
-    """Steps before it in its run, which may have handed something on."""
+    """For a workflow step: the earlier steps whose output it can read."""
     message: Message | None = None
-    """What it is run for, if that is a message."""
+    """For a function: the message that triggered this run."""
     ended: int = 0
-    """Of work that ends: what is over already, as in `edge.model.ReplicaStatus`."""
+    """For a job: the run that has already finished, as in `ReplicaStatus.ended`."""
     fills_volume: bool = False
-    """Of a one-time job: whether its run on another device does not count here."""
+    """For a one-time job: whether it must run here even if it ran on another device."""
     note: str | None = None
-    """Of a ``strict`` job: which attempt was begun last, wherever that was, "" for
-    none; None until a majority of the voters said so under our lease."""
+    """For a ``strict`` job: the last attempt started on any device, "" for none.
+
+    None until a majority of voters has confirmed it under this device's lease.
+    """
     issued_at: float = 0.0
-    """When an operator signed this version, in seconds since the epoch."""
+    """When an operator signed this revision, in seconds since the epoch."""
 
     @property
     def key(self) -> str:
-        """Return what names it among all that this device runs."""
+        """Return its unique key: the slot, plus a suffix if it is blue."""
         return f"{self.slot}{ELDER}" if self.is_elder else self.slot
 
     @property
     def is_strict(self) -> bool:
-        """Return whether it must never run twice, not even by Podman's own doing."""
+        """Return whether it must never run twice; Podman may not restart it."""
         return self.workload.failover == "strict"
 
 
 class Container(Struct, frozen=True, kw_only=True):
-    """One container of ours, as Podman and the kernel show it at one moment."""
+    """A snapshot of one Tutti container, from Podman and the kernel."""
 
     id: str
     name: str
@@ -99,30 +100,30 @@ class Container(Struct, frozen=True, kw_only=True):
     spec: str
     image_id: str
     state: str
-    """Podman's own word: created, running, exited, stopped, paused, …"""
+    """Podman's state: created, running, exited, stopped, paused, …"""
     pid: int = 0
     is_alive: bool = False
-    """Whether the kernel knows the process; Podman may say "running" without it."""
+    """Whether the process exists; Podman can report "running" when it does not."""
     exit_code: int = 0
     started_at: int = 0
-    """Seconds since the epoch by the device's clock: tells runs apart, nothing else."""
+    """Seconds since the epoch by the device's clock; only used to tell starts apart."""
     repair_pending: bool = False
     """Whether Podman's own restart policy is about to start it again."""
     ending: str = ""
-    """How its last run ended, as people would say it; "" where none is known."""
+    """Why it last exited, as a message for users; "" if unknown."""
     ports: tuple[Port, ...] = ()
     address: str = ""
-    """Its own, by a cable of ours; "" where Podman gave it its network."""
+    """Its veth address; "" if it is on a Podman network."""
     host_name: str = ""
-    """What it calls itself, where its names are written by us."""
+    """Its hostname, if the daemon manages its /etc/hosts."""
     has_device_shell: bool = False
     """Whether the device's shell is mounted in it, to set secret variables."""
     files: str = ""
-    """What tells its manifest's files from others (`config_mounts.digest`)."""
+    """The digest of its config files (`config_mounts.digest`)."""
     attempt: Attempt | None = None
-    """Which attempt of which run it was made for; None for what runs for ever."""
+    """The job attempt that it was created for; None for a service."""
     exited_at: int = 0
-    """As `started_at`, 0 for none: a power cut leaves it so."""
+    """Like `started_at`; 0 if it has not exited, or was stopped by a power cut."""
     disk_id: str = ""
     """The image that a virtual machine boots from."""
     volumes: tuple[str, ...] = ()
@@ -130,36 +131,36 @@ class Container(Struct, frozen=True, kw_only=True):
 
     @property
     def is_running(self) -> bool:
-        """Return whether it runs, by Podman's word and the kernel's."""
+        """Return whether both Podman and the kernel report it as running."""
         return self.state == "running" and self.is_alive
 
     @property
     def is_lost(self) -> bool:
-        """Return whether Podman believes in a process the kernel does not know."""
+        """Return whether Podman reports a process that no longer exists."""
         return self.state in {"running", *PASSING} and not self.is_alive
 
     @property
     def has_never_run(self) -> bool:
-        """Return whether it was made and not started yet."""
+        """Return whether it was created but never started."""
         return self.state in {"created", "configured"}
 
     @property
     def has_ended(self) -> bool:
-        """Return whether its last run ended by itself, and `exit_code` is of that."""
+        """Return whether it exited normally, so that `exit_code` is valid."""
         return bool(self.started_at and self.exited_at)
 
     @property
     def life(self) -> str:
-        """Return the name of this run of its process."""
+        """Return a key that changes with every start of the container's process."""
         return f"{self.id[:12]}:{self.pid}:{self.started_at}"
 
 
 class Sighting(Struct, frozen=True, kw_only=True):
-    """What one look at the runtime showed; ``foreign`` containers are not ours."""
+    """The containers and images observed in Podman; ``foreign`` counts others'."""
 
     containers: tuple[Container, ...] = ()
     images: frozenset[str] = frozenset()
-    """Of the image IDs that were asked for, those that are here."""
+    """The requested image IDs that are present."""
     used: frozenset[str] = frozenset()
     """Image IDs that any container was made from, ours or not."""
     foreign: int = 0

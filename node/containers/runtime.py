@@ -1,8 +1,8 @@
-"""What a node asks of whatever runs its containers.
+"""The interface of the container runtime.
 
-One call is one effect. Every method raises `Unreachable` when nobody answers and
-`RuntimeFailure` when the runtime could not do it this time; further errors are named.
-Containers are addressed by ID, or by name where they were just created.
+Each call has one effect. Every method raises `Unreachable` if the runtime does not
+respond, and `RuntimeFailure` if the operation failed; other errors are documented.
+Containers are addressed by ID, or by name just after creation.
 """
 
 from collections.abc import Collection, Iterable, Mapping
@@ -19,39 +19,38 @@ FOLDER = "tutti"
 
 
 class Detour(NamedTuple):
-    """Where Podman reads an image on this device, and the name it gets afterwards."""
+    """A pull through the local registry proxy, and the image's final name."""
 
     source: str
-    """``HOST:port/FOLDER/…``, without a digest."""
+    """``PROXY_HOST:port/PROXY_NAMESPACE/…``, without a digest."""
     name: str
-    """With a tag: Podman gives no digest for a name."""
+    """Includes a tag, because Podman cannot name an image by digest."""
 
 
 def is_detour(name: str) -> bool:
-    """Return whether an image is called by where it was read: a power cut leaves it."""
+    """Return whether an image name points to the proxy, as left by a power cut."""
     host, _, path = name.partition("/")
     return host.partition(":")[0] == HOST and path.startswith(f"{FOLDER}/")
 
 
 class Runtime(Protocol):
-    """The hands: Podman in life, a model of it in tests."""
+    """A container runtime: Podman in production, a fake in tests."""
 
     async def observe(self, images: Iterable[str]) -> Sighting:
-        """Return our containers, and which of these image IDs are here."""
+        """Return Tutti's containers, and which of these image IDs are present."""
 
     async def perform(self, action: ContainerAction) -> tuple[str, ...]:
-        """Do it; return what the runtime could not grant.
+        """Perform an action and return the runtime's warnings.
 
-        What is so already is fine: a container that runs, or is gone. Raises
-        `ConfigError` for what no container can be made of, and `TrustError` with reason
-        ``image-differs`` if an image that came is not what was signed; it is then
-        removed again.
+        Actions are idempotent. Raises `ConfigError` for an invalid workload. Raises
+        `TrustError` with reason ``image-differs`` if a pulled image is not the signed
+        one, after removing that image.
         """
 
     async def pull(
-        self, image: Image, platform: PlatformImage, detour: Detour | None = None
+        self, image: Image, platform: PlatformImage, proxy: Detour | None = None
     ) -> str:
-        """Fetch an image and return its ID; raises `TrustError` as `perform` does."""
+        """Pull an image and return its ID; raises `TrustError` as `perform` does."""
 
     async def owner(self, container: str) -> UserIds:
         """Return the user and group a container's process runs as.
@@ -68,19 +67,19 @@ class Runtime(Protocol):
     async def execute(
         self, container: str, command: Iterable[str], *, within: float
     ) -> int:
-        """Run a command in a container; return its exit code.
+        """Run a command in a container and return its exit code.
 
-        After ``within`` seconds it is given up, and raises `RuntimeFailure`.
+        Raises `RuntimeFailure` after ``within`` seconds.
         """
 
     async def log(self, container: str, *, lines: int) -> bytes:
         """Return the last lines a container wrote, on both streams."""
 
     async def written(self, container: str) -> int:
-        """Return how many bytes a container wrote into its own file system."""
+        """Return the size of a container's writable layer, in bytes."""
 
     async def has_image(self, image_id: str) -> bool:
-        """Return whether an image is here at this moment."""
+        """Return whether an image is present right now."""
 
     async def discard(self, image_id: str, repositories: Collection[str]) -> bool:
         """Remove an image, never by force; return whether it is gone.
@@ -93,4 +92,4 @@ class Runtime(Protocol):
         """Return the folder images are kept in."""
 
     async def registries(self) -> Mapping[str, Any]:
-        """Return what the device's own set-up says of registries (`node.images`)."""
+        """Return the host's registry configuration (see `node.images`)."""

@@ -53,11 +53,11 @@ def place(root: str, container: str, folder: str) -> str:
 
 
 def file_places(root: str, container: str, targets: Iterable[str]) -> dict[str, str]:
-    """Return for each target the path on the device of its file."""
+    """Map each secret's target to the path of its file on the host."""
     targets = tuple(targets)
     mounted = folders(targets)
     return {
-        each: _file_place(root, container, container_path(each), mounted)
+        each: _host_file_path(root, container, container_path(each), mounted)
         for each in targets
     }
 
@@ -65,7 +65,7 @@ def file_places(root: str, container: str, targets: Iterable[str]) -> dict[str, 
 def files_in(
     root: str, container: str, targets: Collection[str], folder: str
 ) -> list[tuple[str, str]]:
-    """Return container path and device path of each secret in one of `folders`."""
+    """Return (container path, host path) for each secret in one mounted folder."""
     prefix = place(root, container, folder) + "/"
     places = file_places(root, container, targets).items()
     return sorted(
@@ -101,8 +101,8 @@ def unmountable(
 
 def variables(targets: Iterable[str]) -> tuple[str, ...]:
     """Return the names of the variables among ``targets``."""
-    found = (each for each in targets if each.startswith(VARIABLE))
-    return tuple(sorted(each.removeprefix(VARIABLE) for each in found))
+    prefixed = (each for each in targets if each.startswith(VARIABLE))
+    return tuple(sorted(each.removeprefix(VARIABLE) for each in prefixed))
 
 
 def needs_device_shell(environment: Collection[str], *, has_shell: bool) -> bool:
@@ -119,7 +119,7 @@ def needs_device_shell(environment: Collection[str], *, has_shell: bool) -> bool
 def entered(
     targets: Iterable[str], command: Iterable[str], *, has_device_shell: bool = False
 ) -> list[str]:
-    """Return a command that runs with the variables among ``targets``."""
+    """Wrap a command in a shell script that first exports the secret variables."""
     names = variables(targets)
     if not names:
         return list(command)
@@ -143,7 +143,7 @@ def container_path(target: str) -> str:
     return target
 
 
-def _file_place(
+def _host_file_path(
     root: str, container: str, target: str, mounted: tuple[str, ...]
 ) -> str:
     above = next((each for each in mounted if target.startswith(f"{each}/")), "")

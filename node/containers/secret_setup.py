@@ -26,7 +26,6 @@ class SecretSetup:
     """Prepares the containers of one device for their secrets."""
 
     def __init__(self, api: PodmanApi, host: Host) -> None:
-        """Store the arguments; nothing is called yet."""
         self._api = api
         self._host = host
         self._exists: dict[tuple[str, str], bool] = {}

@@ -147,8 +147,8 @@ class Inventory:
 
     def data_name(self, deployment: str, volume: str) -> str:
         """Return Podman's name of the volume that users know by this name."""
-        found = self.find(deployment, volume)
-        return found.data if found else podman_name(deployment, volume)
+        image_volume = self.find(deployment, volume)
+        return image_volume.data if image_volume else podman_name(deployment, volume)
 
     def of_slot(self, slot: str, path: str = "") -> list[ImageVolume]:
         """Return a slot's image volumes, for one path or all, the current one last."""

@@ -29,13 +29,13 @@ ROOT = UserIds()
 
 
 def is_plain(user: str) -> bool:
-    """Return whether ``user`` needs no look at the container's files."""
+    """Return whether ``user`` resolves without the container's /etc/passwd."""
     word, _, group = user.partition(":")
     return user in {"", "0"} or (word.isdecimal() and group.isdecimal())
 
 
 def resolve(user: str, passwd: str, group: str) -> UserIds:
-    """Return who ``user`` is; raise `ConfigError` if the files do not know."""
+    """Resolve ``user`` to a UID and GID; raise `ConfigError` if it is unknown."""
     word, _, group_word = user.partition(":")
     entry = _find(passwd, word or "0")
     uid = _number(word or "0", entry, UID, user)
@@ -56,19 +56,19 @@ def only_file(archive: bytes) -> str:
                     return file.read().decode("utf-8", "replace")
     except tarfile.TarError as error:
         raise RuntimeFailure(f"cannot read a file of an image: {error}") from error
-    raise ConfigError("cannot find out whose secrets these are: no readable passwd")
+    raise ConfigError("cannot set the owner of secrets: /etc/passwd is not readable")
 
 
 def _find(text: str, word: str) -> list[str] | None:
     """Return the fields of the first line named ``word``, or numbered so."""
     lines = [line.split(":") for line in text.splitlines()]
-    whole = [
+    valid = [
         line for line in lines if len(line) >= FIELDS_MIN and line[UID].isdecimal()
     ]
-    named = [line for line in whole if line[0] == word]
-    numbered = [line for line in whole if line[UID] == word]
-    found = named or numbered
-    return found[0] if found else None
+    named = [line for line in valid if line[0] == word]
+    numbered = [line for line in valid if line[UID] == word]
+    matches = named or numbered
+    return matches[0] if matches else None
 
 
 def _number(word: str, entry: list[str] | None, field: int, user: str) -> int:
@@ -77,5 +77,5 @@ def _number(word: str, entry: list[str] | None, field: int, user: str) -> int:
         raise ConfigError(problem + "; use one it has, or a number")
     number = int(word) if word.isdecimal() else int((entry or [])[field])
     if number > ID_MAX:
-        raise ConfigError(f"cannot give secrets to user {user!r}: no such number")
+        raise ConfigError(f"cannot give secrets to user {user!r}: ID out of range")
     return number

@@ -1,13 +1,13 @@
-"""Opened secrets, as files in memory that containers see read-only.
+"""Decrypted secrets, as files in a tmpfs that containers mount read-only.
 
-``<root>/<container>/<folder>`` is mounted into the container, whole or file by file. A
-file is 0400 and belongs to the user the container runs as, unless it is meant for all
-its users. In a mounted folder a new value is renamed over the old one, so a running
-container sees either, never half; a file that is mounted alone is rewritten in place.
-Nothing here reaches a disk: the root has to be a tmpfs, and where swap is on one that
-is never swapped. A reboot empties it; the next plan provides again.
+``<root>/<container>/<folder>`` is mounted as a whole or file by file. A file has mode
+0400 and belongs to the container's user, unless it is meant for all users. In a mounted
+folder, a new value replaces the old one atomically; a file that is mounted alone is
+rewritten in place.
 
-Refuses to open on anything but memory. Never logs, shows or returns a value.
+Secrets never reach a disk: the root must be a tmpfs, and unswappable if swap is on. A
+reboot empties it, and the next reconcile refills it. No value is ever logged or
+returned.
 """
 
 import os
@@ -29,10 +29,10 @@ CAPACITY = 8 * MIB
 FOLDER_MODE = 0o711  # passable for the users of containers, readable by root only
 MOUNTED_MODE = 0o755  # a container may list its own secrets' names
 FILE_MODE = 0o400
-READABLE_MODE = 0o644  # as the files of a manifest have it
+READABLE_MODE = 0o644  # the same as for a manifest's config files
 PRIVATE_MODE = 0o700  # keeps the device's other users away from readable files
 REWRITE_MODE = 0o640  # root writes while the container's group reads
-# No mounted folder is called so: `secret_mounts.place` puts a word before a single "_".
+# Cannot collide: `secret_mounts.host_folder` puts a word before a single "_".
 DIGEST_FILE = "_digest"
 NEW = ".new"
 OPTIONS = f"size={CAPACITY},mode=711,nosuid,nodev,noexec"
@@ -41,7 +41,7 @@ MEMORY = frozenset({"tmpfs", "ramfs"})
 
 
 class Access(NamedTuple):
-    """How a container gets at its secrets; paths are those in the container."""
+    """Ownership and mounts of a container's secret files, by container path."""
 
     owner: UserIds
     readable: frozenset[str] = frozenset()
@@ -51,17 +51,16 @@ class Access(NamedTuple):
 
 
 class Vault:
-    """The folder of opened secrets; `open` it before anything else."""
+    """The tmpfs folder of decrypted secrets; call `open` first."""
 
     def __init__(self, root: Path) -> None:
-        """Remember where; touch nothing."""
         self.root = root
 
     def open(self) -> str:
-        """Make sure the root is memory; return what is weak about it, "" for nothing.
+        """Ensure that the root is in memory; return a warning, or "" if there is none.
 
-        Mounts a tmpfs where none is, or where one could be swapped to disk. Raises
-        `ConfigError` when secrets would reach a disk for certain.
+        Mounts a tmpfs if there is none, or if the existing one can be swapped out.
+        Raises `ConfigError` if secrets would certainly reach a disk.
         """
         try:
             self.root.mkdir(parents=True, exist_ok=True)
@@ -80,7 +79,7 @@ class Vault:
         return ""
 
     def provided(self) -> dict[str, str]:
-        """Return container → digest of what is in its files; "" for none yet."""
+        """Return container → digest of its secrets; "" if none are written yet."""
         try:
             folders = [each for each in self.root.iterdir() if each.is_dir()]
         except OSError as error:
@@ -92,22 +91,22 @@ class Vault:
         mounted = secret_mounts.folders(targets)
         try:
             for folder in mounted:
-                place = secret_mounts.place(str(self.root), container, folder)
-                self._make(Path(place))
+                path = secret_mounts.place(str(self.root), container, folder)
+                self._make(Path(path))
         except OSError as error:
             raise self._failure("prepare", error) from error
 
     def fill(
         self, container: str, files: Mapping[str, bytes], access: Access, digest: str
     ) -> None:
-        """Give a container exactly ``files`` (path in the container → bytes).
+        """Replace a container's secrets with ``files`` (container path → content).
 
-        Raises `ConfigError` where the root is no longer memory, `RuntimeFailure` when
+        Raises `ConfigError` if the root is no longer in memory, and `RuntimeFailure` if
         it is full.
         """
         self._check()
         self.prepare(container, files)
-        places = secret_mounts.file_places(str(self.root), container, files)
+        paths = secret_mounts.file_places(str(self.root), container, files)
         try:
             self._check_size(container, sum(map(len, files.values())))
             # The old digest must not outlive the first new byte.
@@ -115,7 +114,7 @@ class Vault:
             if access.readable:
                 (self.root / container).chmod(PRIVATE_MODE)
             for target, content in files.items():
-                path = Path(places[target])
+                path = Path(paths[target])
                 self._make(path.parent)
                 is_alone = secret_mounts.container_path(target) in access.mounted
                 write = _rewrite if is_alone and path.exists() else _write
@@ -123,13 +122,13 @@ class Vault:
                     write(path, content, ROOT, READABLE_MODE)
                 else:
                     write(path, content, access.owner, FILE_MODE)
-            self._drop_others(container, set(map(Path, places.values())))
+            self._drop_others(container, set(map(Path, paths.values())))
             _write(self._digest(container), digest.encode(), ROOT, FILE_MODE)
         except OSError as error:
             raise self._failure("provide", error) from error
 
     def wipe(self, container: str) -> None:
-        """Remove what a container was given; one that was given nothing is fine."""
+        """Remove a container's secrets, if it has any."""
         try:
             shutil.rmtree(self.root / container)
         except FileNotFoundError:
@@ -162,8 +161,8 @@ class Vault:
             if path.is_file() and self.root / container not in path.parents
         )
         if used + size > CAPACITY:
-            problem = f"cannot provide secrets to {container}: all together are larger "
-            raise RuntimeFailure(problem + f"than {CAPACITY} bytes")
+            problem = f"cannot provide secrets to {container}: the device's secrets "
+            raise RuntimeFailure(problem + f"would exceed {CAPACITY} bytes")
 
     def _mount(self) -> mounts.Mount | None:
         text = Path("/proc/self/mountinfo").read_text(encoding="utf-8")
@@ -210,9 +209,9 @@ def _digest_in(folder: Path) -> str:
 
 
 def _write(path: Path, content: bytes, owner: UserIds, mode: int) -> None:
-    """Replace ``path``; its content appears under its name whole, and owned."""
+    """Replace ``path`` atomically, with its owner and mode already set."""
     new = path.with_name(f".{path.name}{NEW}")
-    new.unlink(missing_ok=True)  # of a run that was killed here
+    new.unlink(missing_ok=True)  # left by a daemon that was killed here
     flags = os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW | os.O_CLOEXEC
     descriptor = os.open(new, flags, FILE_MODE)
     with os.fdopen(descriptor, "wb") as file:
@@ -254,12 +253,12 @@ def _has_swap() -> bool:
 
 
 def _mount(root: Path) -> None:
-    """Mount a tmpfs; where that is not allowed, `Vault` judges what is there."""
+    """Try to mount a tmpfs; on failure, `Vault` checks the existing mount."""
     for options in (f"{OPTIONS},noswap", OPTIONS):  # noswap: Linux 6.4
         words = ["mount", "-t", "tmpfs", "-o", options, "tutti-secrets", str(root)]
         with suppress(FileNotFoundError, subprocess.TimeoutExpired):
-            done = subprocess.run(
+            result = subprocess.run(
                 words, check=False, capture_output=True, timeout=MOUNT_TIMEOUT
             )
-            if done.returncode == 0:
+            if result.returncode == 0:
                 return

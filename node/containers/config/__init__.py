@@ -1,1 +1,1 @@
-"""Open this to change how files that a manifest brings get into containers."""
+"""Files mounted into containers: a manifest's config files, job inputs and outputs."""

@@ -1,8 +1,7 @@
-"""The files of a manifest on this device, in a folder for each container.
+"""Writes a manifest's config files to disk, in one folder per container.
 
-They are on disk before a container is made, so one that starts after a power cut has
-them whole. What is in them was signed and is no secret: any user in a container reads
-it.
+The files are written before the container is created, so they are complete after a
+power cut. They are signed and not secret, so any user in the container can read them.
 """
 
 import os
@@ -16,74 +15,74 @@ from node.containers.config.config_mounts import digest, places
 
 READABLE, ENTERED = 0o644, 0o755
 OURS = "tutti-"
-"""How names of containers begin: nothing else is ever removed."""
+"""Only folders with this prefix are ever removed."""
 TOLD, DIGEST_MAX = "told", 64
-"""The file that says which texts a program knows: after a power cut, too."""
+"""Holds the digest of the files that the process has loaded; survives a power cut."""
 
 
 class ConfigFiles:
-    """All of them; call it from a thread."""
+    """The config files of all containers. Methods block, so call them from a thread."""
 
     def __init__(self, root: str) -> None:
-        """Remember the folder; touch nothing."""
         self._root = root
         self._known: frozenset[str] | None = None
-        self._told: dict[str, str] = {}
+        self._loaded: dict[str, str] = {}
         self._lock = Lock()
 
     def write(self, container: str, texts: Mapping[str, str]) -> None:
-        """Put files into place for a container that is about to be made."""
+        """Write the files for a container that is about to be created."""
         with self._lock:
             self._known = (self._known or frozenset()) - {container}
             files.make_folder(Path(self._root, container), mode=ENTERED)
-            for target, place in places(self._root, container, texts).items():
-                files.write(Path(place), texts[target].encode(), mode=READABLE)
+            for target, path in places(self._root, container, texts).items():
+                files.write(Path(path), texts[target].encode(), mode=READABLE)
         self.told(container, texts)
 
     def rewrite(self, container: str, texts: Mapping[str, str]) -> None:
-        """Put other texts into the same files: a container sees no new ones.
+        """Overwrite the files in place, as a bind mount does not follow a rename.
 
-        Whether there is room is tried first, as what is there is lost on the way.
+        First checks that the new content fits on the disk, because the old content is
+        lost.
         """
-        mark = Path(self._root, container, TOLD)
+        marker = Path(self._root, container, TOLD)
         with self._lock:
-            self._told.pop(container, None)
-            files.write(mark, "".join(texts.values()).encode())
-            files.remove(mark)
-            for target, place in places(self._root, container, texts).items():
-                with Path(place).open("r+b") as file:
+            self._loaded.pop(container, None)
+            files.write(marker, "".join(texts.values()).encode())
+            files.remove(marker)
+            for target, path in places(self._root, container, texts).items():
+                with Path(path).open("r+b") as file:
                     file.write(texts[target].encode())
                     file.truncate()
                     os.fsync(file.fileno())
 
     def told(self, container: str, texts: Mapping[str, str]) -> None:
-        """Remember that the program of a container knows these texts."""
+        """Record that a container's process has loaded these files."""
         with self._lock:
-            found = digest(texts)
-            files.write(Path(self._root, container, TOLD), found.encode())
-            self._told[container] = found
+            checksum = digest(texts)
+            files.write(Path(self._root, container, TOLD), checksum.encode())
+            self._loaded[container] = checksum
 
     def digest(self, container: str) -> str:
-        """Return which texts the program of a container knows, "" for none."""
+        """Return the digest of the files that a container has loaded, or ""."""
         with self._lock:
-            if container not in self._told:
-                mark = Path(self._root, container, TOLD)
-                found = files.read(mark, at_most=DIGEST_MAX) or b""
-                self._told[container] = found.decode(errors="replace")
-            return self._told[container]
+            if container not in self._loaded:
+                marker = Path(self._root, container, TOLD)
+                content = files.read(marker, at_most=DIGEST_MAX) or b""
+                self._loaded[container] = content.decode(errors="replace")
+            return self._loaded[container]
 
     def only(self, containers: Iterable[str]) -> None:
-        """Remove the files of containers that are gone; call it before any is made.
+        """Remove the files of containers not listed; call it before creating any.
 
-        A container that was made since the names were read is none of those.
+        A container created after the list was read keeps its files.
         """
-        if not self._root:  # as a path that would be the folder we are in
+        if not self._root:  # an empty path would be the working directory
             return
-        here, root = frozenset(containers), Path(self._root)
+        existing, root = frozenset(containers), Path(self._root)
         with self._lock:
             if self._known is None:
                 self._known = frozenset(each.name for each in root.glob(f"{OURS}*"))
-            for name in self._known - here:
+            for name in self._known - existing:
                 shutil.rmtree(root / name, ignore_errors=True)
-                self._told.pop(name, None)
-            self._known = here
+                self._loaded.pop(name, None)
+            self._known = existing

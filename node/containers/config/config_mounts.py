@@ -1,11 +1,11 @@
-"""Where the files of a manifest are on the device, and what tells two sets apart."""
+"""Host paths and content digest of a manifest's config files."""
 
 import hashlib
 from collections.abc import Iterable, Mapping
 
 
 def places(root: str, container: str, targets: Iterable[str]) -> dict[str, str]:
-    """Return for each path in a container that of its file on the device."""
+    """Map each config file's path in the container to its path on the host."""
     return {
         target: f"{root}/{container}/{number}"
         for number, target in enumerate(sorted(targets))
@@ -13,9 +13,9 @@ def places(root: str, container: str, targets: Iterable[str]) -> dict[str, str]:
 
 
 def digest(texts: Mapping[str, str]) -> str:
-    """Return what tells these files from others, "" for none."""
-    found = hashlib.sha256()
+    """Return the SHA-256 digest of a set of config files, or "" if it is empty."""
+    hasher = hashlib.sha256()
     for target in sorted(texts):
         content = texts[target].encode()
-        found.update(len(content).to_bytes(8) + content)
-    return found.hexdigest() if texts else ""
+        hasher.update(len(content).to_bytes(8) + content)
+    return hasher.hexdigest() if texts else ""

@@ -1,19 +1,19 @@
-"""Where jobs find what comes in, and hand on what they made: files on disk.
+"""Host paths of the input and output folders that jobs mount.
 
-One folder for each step of a run. Its own program writes there, those that follow read.
-They outlive power cuts, and a restart of the daemon.
+Each step of a run has one folder, which it writes and later steps read. The folders
+survive power cuts and daemon restarts.
 """
 
 from node.containers.replica import Replica
 
 OUT, INTO = "/run/edge/out", "/run/edge/in"
-"""In the container: what is handed on, and what came in, by the names of steps."""
+"""Paths in the container; inputs have one subfolder per earlier step."""
 HANDED_MAX = 64 * 1024 * 1024
-"""Bytes that a step may hand on; more belongs into a volume."""
+"""The most that a step may pass on; larger data belongs in a volume."""
 
 
 def places(root: str, replica: Replica) -> dict[str, tuple[str, bool]]:
-    """Return for paths in a container the folder here, and whether it is written to."""
+    """Map each path in a job's container to (host folder, is writable)."""
     if replica.attempt is None:
         return {}
     run = folder(root, replica.deployment, replica.attempt.run)
@@ -24,7 +24,7 @@ def places(root: str, replica: Replica) -> dict[str, tuple[str, bool]]:
 
 
 def message(run: str, workload: str) -> str:
-    """Return the folder with the message that a function is run for."""
+    """Return the folder that holds the message which triggered a function."""
     return f"{run}/{workload}.in"
 
 

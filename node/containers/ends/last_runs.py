@@ -1,7 +1,10 @@
-"""Asks Podman how the last run of each of our containers ended.
+"""Finds out why each container last exited, and describes it for users.
 
-Podman's list forgets the exit code as soon as its own repair starts the program again,
-which may be before anybody looked: then its events know. Each run is asked about once.
+Podman's list loses the exit code once its restart policy restarts the container, so the
+code is then read from Podman's events. Each exit is queried once.
+
+The code alone hides two common causes: a command missing from the image exits with 1,
+because the init cannot start it, and running out of memory exits with 137.
 """
 
 import re
@@ -16,21 +19,20 @@ from node.containers.podman_api import NOT_FOUND, Call, PodmanApi
 
 DOWN = frozenset({"exited", "stopped"})
 KILLED = 137
-"""128 and SIGKILL: by the kernel, or by somebody on the device."""
+"""128 + SIGKILL, sent by the kernel or by a user on the device."""
 INIT = "podman-init"
 """Podman's name for the tiny init inside a container."""
 INIT_FAILED = 1
-# What execve(2) fails with, in the words of the C library.
+# The C library's messages for execve(2) errors.
 REASONS = "No such file or directory|Permission denied|Exec format error"
 NOT_STARTED = re.compile(f"failed to exec pid1: ({REASONS})")
-"""What that init (catatonit) writes when it cannot start the program. It writes piece
-by piece: in the log anything may follow without a space."""
+"""The init's (catatonit's) error message. Other output may follow without a space."""
 TAIL = 3
-"""Lines of a log in which that stands."""
+"""Log lines to search for that message."""
 
 
 class Run(NamedTuple):
-    """What Podman's list says of a container's present or last run."""
+    """The process fields of one entry in Podman's container list."""
 
     container: str
     state: str
@@ -40,70 +42,71 @@ class Run(NamedTuple):
 
 
 class Last(NamedTuple):
-    """How the last run ended, "" while none has, and whether Podman repairs it."""
+    """Why a container last exited ("" if never), and whether Podman will restart it."""
 
     ending: str = ""
     repair_pending: bool = False
 
 
-class _Known(NamedTuple):
+class _CachedExit(NamedTuple):
     pid: int
-    """Of the run that was seen last, 0 once its end was seen too."""
+    """The last process seen; 0 once its exit was seen too."""
     finished_at: str = ""
     ending: str = ""
 
 
 class LastRuns:
-    """What is known of the last run of each container, by ID."""
+    """Caches the last exit of each container, by container ID."""
 
     def __init__(self, api: PodmanApi) -> None:
-        """Know nothing yet."""
         self._api = api
-        self._known: dict[str, _Known] = {}
+        self._cache: dict[str, _CachedExit] = {}
 
     def only(self, containers: Iterable[str]) -> None:
         """Forget containers that are gone."""
-        kept = frozenset(containers)
-        self._known = {name: each for name, each in self._known.items() if name in kept}
+        existing = frozenset(containers)
+        self._cache = {
+            name: each for name, each in self._cache.items() if name in existing
+        }
 
     def of(self, run: Run) -> Last:
-        """Return how the run before the present one ended, or the one that is over."""
-        known = self._known.get(run.container)
+        """Return why the container last exited, whether or not it is running again."""
+        cached = self._cache.get(run.container)
         if run.state in DOWN:
-            return self._over(run, known)
+            return self._stopped(run, cached)
         if not run.pid:
             return Last()
-        if known is None or known.pid == run.pid:
-            ending = known.ending if known else ""
+        if cached is None or cached.pid == run.pid:
+            ending = cached.ending if cached else ""
         else:
-            ending = known.ending if not known.pid else self._missed(run, known)
-        self._known[run.container] = _Known(pid=run.pid, ending=ending)
+            ending = cached.ending if not cached.pid else self._missed(run, cached)
+        self._cache[run.container] = _CachedExit(pid=run.pid, ending=ending)
         return Last(ending=ending)
 
-    def _over(self, run: Run, known: _Known | None) -> Last:
+    def _stopped(self, run: Run, cached: _CachedExit | None) -> Last:
         if run.exit_code == 0:
             ending = describe_exit({}, 0)
-            self._known[run.container] = _Known(pid=0, ending=ending)
+            self._cache[run.container] = _CachedExit(pid=0, ending=ending)
             return Last(ending=ending)
-        shown = self._shown(run.container)
-        if not shown:
+        inspected = self._inspect(run.container)
+        if not inspected:
             return Last()
-        finished_at = str(shown["State"].get("FinishedAt", ""))
-        if known is None or known.finished_at != finished_at:
-            ending = self._ending(run.container, shown, run.exit_code)
-            known = _Known(pid=0, finished_at=finished_at, ending=ending)
-            self._known[run.container] = known
-        return Last(ending=known.ending, repair_pending=_is_repair_pending(shown))
+        finished_at = str(inspected["State"].get("FinishedAt", ""))
+        if cached is None or cached.finished_at != finished_at:
+            ending = self._describe(run.container, inspected, run.exit_code)
+            cached = _CachedExit(pid=0, finished_at=finished_at, ending=ending)
+            self._cache[run.container] = cached
+        return Last(ending=cached.ending, repair_pending=_is_restart_pending(inspected))
 
-    def _missed(self, run: Run, known: _Known) -> str:
-        """Return how a run ended that nobody saw end, "" where Podman cannot say."""
+    def _missed(self, run: Run, cached: _CachedExit) -> str:
+        """Describe an exit between two observations, if Podman recorded it."""
         try:
             code = self._last_code(run)
             if code is None:
-                return known.ending
-            return self._ending(run.container, self._shown(run.container), code)
+                return cached.ending
+            return self._describe(run.container, self._inspect(run.container), code)
         except EdgeError:
-            return known.ending  # a reason for people is no reason to see nothing
+            return cached.ending  # a missing description must not fail the observation
 
     def _last_code(self, run: Run) -> int | None:
         filters = {"container": [run.container], "event": ["died"]}
@@ -116,56 +119,56 @@ class LastRuns:
         if not lines:
             return None
         try:
-            said = msgspec.json.decode(lines[-1])["Actor"]["Attributes"]
-            return int(said["containerExitCode"])
+            attributes = msgspec.json.decode(lines[-1])["Actor"]["Attributes"]
+            return int(attributes["containerExitCode"])
         except (msgspec.MsgspecError, KeyError, TypeError, ValueError):
             return None
 
-    def _shown(self, container: str) -> dict[str, Any]:
+    def _inspect(self, container: str) -> dict[str, Any]:
         request = Call("GET", f"/containers/{container}/json")
         answer = self._api.call(request, missing_is_fine=True)
         return {} if answer.status == NOT_FOUND else dict(answer.json())
 
-    def _ending(self, container: str, shown: dict[str, Any], code: int) -> str:
-        if not may_be_the_init(shown, code):
-            return describe_exit(shown, code)
+    def _describe(self, container: str, inspected: dict[str, Any], code: int) -> str:
+        if not may_be_the_init(inspected, code):
+            return describe_exit(inspected, code)
         query = {"stdout": "true", "stderr": "true", "tail": str(TAIL)}
         request = Call("GET", f"/containers/{container}/logs", query)
         log = self._api.call(request, missing_is_fine=True).body
-        return describe_exit(shown, code, log.decode("utf-8", "replace"))
+        return describe_exit(inspected, code, log.decode("utf-8", "replace"))
 
 
-def _is_repair_pending(shown: dict[str, Any]) -> bool:
-    """Return whether Podman's restart policy has a try left for this end."""
-    policy = shown["HostConfig"]["RestartPolicy"]
+def _is_restart_pending(inspected: dict[str, Any]) -> bool:
+    """Return whether Podman's restart policy has a retry left."""
+    policy = inspected["HostConfig"]["RestartPolicy"]
     tries = policy["MaximumRetryCount"] if policy["Name"] == "on-failure" else 0
-    return bool(shown["RestartCount"] < tries)
+    return bool(inspected["RestartCount"] < tries)
 
 
-def may_be_the_init(shown: Mapping[str, Any], code: int) -> bool:
-    """Return whether the init may have ended, and not the program: its log tells."""
-    return code == INIT_FAILED and str(shown.get("Path", "")).endswith(INIT)
+def may_be_the_init(inspected: Mapping[str, Any], code: int) -> bool:
+    """Return whether the exit code may come from the init; only the log can confirm."""
+    return code == INIT_FAILED and str(inspected.get("Path", "")).endswith(INIT)
 
 
-def describe_exit(shown: Mapping[str, Any], code: int, log: str = "") -> str:
-    """Return how a run ended; ``shown`` is Podman's description of the container."""
-    said = f"ended with exit code {code}"
-    why = ""
-    if may_be_the_init(shown, code):
-        why = _not_started(shown.get("Args") or (), log)
+def describe_exit(inspected: Mapping[str, Any], code: int, log: str = "") -> str:
+    """Describe a container's exit for users, given Podman's inspect output."""
+    summary = f"ended with exit code {code}"
+    cause = ""
+    if may_be_the_init(inspected, code):
+        cause = _not_started(inspected.get("Args") or (), log)
     elif code == KILLED:
-        state, limits = shown.get("State") or {}, shown.get("HostConfig") or {}
+        state, limits = inspected.get("State") or {}, inspected.get("HostConfig") or {}
         is_certain = bool(state.get("OOMKilled"))
-        why = _out_of_memory(int(limits.get("Memory") or 0), is_certain=is_certain)
-    return f"{said}: {why}" if why else said
+        cause = _out_of_memory(int(limits.get("Memory") or 0), is_certain=is_certain)
+    return f"{summary}: {cause}" if cause else summary
 
 
 def _not_started(arguments: Sequence[str], log: str) -> str:
-    found = NOT_STARTED.search(log)
-    if found is None:
+    match = NOT_STARTED.search(log)
+    if match is None:
         return ""
     program = next((each for each in arguments if each != "--"), "its program")
-    return f"cannot start {program}: {found[1]}"
+    return f"cannot start {program}: {match[1]}"
 
 
 def _out_of_memory(limit: int, *, is_certain: bool) -> str:

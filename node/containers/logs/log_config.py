@@ -1,9 +1,8 @@
-"""Where Podman keeps a container's log: in a folder of ours, on disk or in memory.
+"""Podman's log settings: each container logs to a file on disk or in memory.
 
-Its monitor (conmon) throws a log away when it is full and begins anew: a moment later
-nobody would know what happened before. So a log is `FILES` files, of which
-`node.containers.logs.log_folders` keeps the older ones. The name of a file says what it
-may hold: ``tutti-web_web.1_r3.349525.log``.
+conmon discards a full log and starts a new one. To keep some history, a log is split
+into `FILES_PER_LOG` files, and `node.containers.log_rotation` keeps the older ones. A
+file's name includes its size limit: ``tutti-web_web.1_r3.349525.log``.
 """
 
 from typing import Any, NamedTuple
@@ -13,19 +12,19 @@ from edge.model import Log
 DRIVER = "k8s-file"
 ENDING = ".log"
 FILES = 3
-"""The present one, the one before, and one that was begun since somebody looked."""
+"""The current file, the previous one, and one started since the last rotation."""
 USUAL = Log()
 
 
 class Folders(NamedTuple):
-    """Where this device keeps logs."""
+    """The folders for container logs on disk and in memory."""
 
     disk: str
     memory: str
 
 
 def render(log: Log | None, container: str, folders: Folders) -> dict[str, Any]:
-    """Return what Podman is told of a container's log."""
+    """Return the ``log_configuration`` of a container's Podman spec."""
     log = log or USUAL
     folder = folders.memory if log.keep == "memory" else folders.disk
     size = log.size // FILES
@@ -34,11 +33,11 @@ def render(log: Log | None, container: str, folders: Folders) -> dict[str, Any]:
 
 
 def pattern(container: str) -> str:
-    """Return what finds the log of a container in its folder."""
+    """Return the glob pattern that matches a container's log file."""
     return f"{container}.*{ENDING}"
 
 
 def read(name: str) -> tuple[str, int]:
-    """Return whose log a file is, and how many bytes it may have."""
+    """Return the container name and size limit encoded in a log file's name."""
     container, _, size = name.removesuffix(ENDING).rpartition(".")
     return container, int(size) if size.isdecimal() else 0

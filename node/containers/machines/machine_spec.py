@@ -1,7 +1,7 @@
-"""What Podman is told beyond the usual, for a container in which QEMU runs a guest.
+"""Extends a container spec to run a virtual machine in QEMU.
 
-It is as hardened as any other. ``edge/image/machines/scripts/start`` is its program,
-and reads what is put here.
+The container is hardened like any other. Its entrypoint,
+``edge/image/machines/scripts/start``, reads the variables and mounts set here.
 """
 
 import math
@@ -21,11 +21,11 @@ IN_MEMORY = {
     "Destination": "/machine",
     "Options": ["rw", "nosuid", "nodev", "noexec", "notmpcopyup"],
 }
-"""Where the disk with files and secrets is put together."""
+"""The tmpfs in which the guest's disk of files and secrets is assembled."""
 
 
 def render(spec: Mapping[str, Any], workload: Workload, disk: str) -> dict[str, Any]:
-    """Return a container's ``spec`` as that of a machine; ``disk`` is an image ID."""
+    """Convert a container spec to a virtual machine's; ``disk`` is an image ID."""
     limit = workload.resources.memory + QEMU_MEMORY
     memory = {"memory": {"limit": limit, "swap": limit}}
     boot = {"Source": disk.removeprefix("sha256:"), "Destination": "/boot"}
@@ -34,7 +34,7 @@ def render(spec: Mapping[str, Any], workload: Workload, disk: str) -> dict[str, 
         "labels": spec["labels"] | {DISK_LABEL: disk},
         "env": spec["env"] | _environment(workload),
         "image_volumes": [boot | {"ReadWrite": False}],
-        "mounts": [*(_aside(each, workload) for each in spec["mounts"]), IN_MEMORY],
+        "mounts": [*(_relocate(each, workload) for each in spec["mounts"]), IN_MEMORY],
         "groups": [*spec["groups"], KUBEVIRT_GROUP],
         "resource_limits": spec["resource_limits"] | memory,
     }
@@ -51,8 +51,8 @@ def _environment(workload: Workload) -> dict[str, str]:
     }
 
 
-def _aside(mount: dict[str, Any], workload: Workload) -> dict[str, Any]:
-    """Return a mount out of QEMU's way, if its path is one of the guest."""
+def _relocate(mount: dict[str, Any], workload: Workload) -> dict[str, Any]:
+    """Move a mount that is meant for the guest below ``/guest``."""
     path = mount["Destination"]
     if path in workload.files:
         return mount | {"Destination": f"/guest/files{path}"}

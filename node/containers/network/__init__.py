@@ -1,1 +1,1 @@
-"""Open this to change which of Podman's networks a container joins."""
+"""Container networking: veth pairs, addresses and Podman's network settings."""

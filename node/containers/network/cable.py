@@ -1,9 +1,9 @@
-"""An address of its own for each container, and the cable that joins it to its device.
+"""Address allocation for the veth pair that connects each container to its device.
 
-Podman makes the container without a network; its runtime then calls `cable.sh`, before
-the first process and at every start, and that joins both by a pair of interfaces: no
-bridge, on which containers would reach each other past all rules, and none of Podman's
-own rules. Which traffic passes is in `node.network.table`.
+Podman creates the container without a network. At every start, before the first
+process, an OCI hook (`cable.sh`) creates the veth pair. There is no bridge, on which
+containers could bypass the network policy, and none of Podman's firewall rules. The
+policy is in `node.network.table`.
 """
 
 import ipaddress
@@ -19,34 +19,33 @@ from edge.placement.ports import of_containers
 from node.containers.replica import Replica
 
 ADDRESS_LABEL = hook.ADDRESS
-"""The same word is the annotation by which Podman knows whom to call the hook for."""
+"""Also the annotation that makes Podman run the hook for a container."""
 PORTS_LABEL, NAME_LABEL = "tutti.ports", "tutti.hostname"
 SUBNET, SUBNET_6 = "240.0.0.", "fd54:7574:7469::"
-"""Nobody else's: LANs, VPNs and phone networks do not use 240 to 255."""
+"""LANs, VPNs and mobile networks do not use 240.0.0.0/4, so this never conflicts."""
 GATE = SUBNET + "1"
 FIRST, LAST = 2, 253
 TRIAL = 254
-"""The place that `edge-node install` tries the cable with."""
+"""The host number that `edge-node install` uses to test the hook."""
 
 
 class Plug(Struct, frozen=True, kw_only=True):
-    """A container of ours whose names we write, running or not."""
+    """The network identity of a container, running or not: address, names, ports."""
 
     name: str
     address: str
-    """Its own; "" on the device's network."""
+    """The container's address; "" if it uses the host network."""
     slot: Slot
     deployment: DeploymentName
     workload: WorkloadName
     host_name: str = ""
-    """What it calls itself."""
     ports: tuple[Port, ...] = ()
 
 
 class Places(Struct):
-    """Which addresses are taken here; the next one is not one that was free just now.
+    """Allocates container addresses round-robin, to avoid reusing a recent one.
 
-    Whoever still talks to a container that is gone must not reach another one.
+    A client of a removed container must not reach a different container.
     """
 
     taken: dict[str, Plug] = field(default_factory=dict)
@@ -54,35 +53,39 @@ class Places(Struct):
     _seen: frozenset[str] = frozenset()
     _last: int = 0
 
-    def look(self, seen: Iterable[Plug]) -> frozenset[str]:
-        """Take in which containers there are; return the names of those that went."""
-        now = {each.name: each for each in seen}
-        gone = self._seen - now.keys()
-        self._seen = frozenset(now)
-        self.taken = {k: v for k, v in self.taken.items() if k not in gone} | now
+    def look(self, endpoints: Iterable[Plug]) -> frozenset[str]:
+        """Record the existing containers; return the names of those that are gone."""
+        current = {each.name: each for each in endpoints}
+        gone = self._seen - current.keys()
+        self._seen = frozenset(current)
+        self.taken = {k: v for k, v in self.taken.items() if k not in gone} | current
         if not self._last:
-            self._last = max((place(each.address) for each in now.values()), default=0)
+            self._last = max(
+                (place(each.address) for each in current.values()), default=0
+            )
         return gone
 
     def allot(self, replica: Replica, name: str, host_name: str) -> Plug:
-        """Return a new container's address; raise `ConfigError` without any left."""
+        """Allocate a new container's address; raise `ConfigError` if none is left."""
         if replica.workload.network == "host":
-            return self._keep(replica, name, host_name, "")
+            return self._register(replica, name, host_name, "")
         used = {place(e.address) for e in self.taken.values() if e.name != name}
         count = LAST - FIRST + 1
         later = range(max(self._last + 1, FIRST), LAST + 1)
         free = (each for each in (*later, *range(FIRST, LAST + 1)) if each not in used)
         number = next(free, 0)
         if not number:
-            problem = f"cannot give {replica.slot} an address: {count} containers"
-            raise ConfigError(f"{problem} of this device have one, which is the most")
+            problem = f"cannot give {replica.slot} an address: all {count} container"
+            raise ConfigError(f"{problem} addresses of this device are in use")
         self._last = number
-        return self._keep(replica, name, host_name, f"{SUBNET}{number}")
+        return self._register(replica, name, host_name, f"{SUBNET}{number}")
 
-    def _keep(self, replica: Replica, name: str, host_name: str, address: str) -> Plug:
-        # It may replace a container of the same name, whose absence is then no news.
+    def _register(
+        self, replica: Replica, name: str, host_name: str, address: str
+    ) -> Plug:
+        # It may replace a container of the same name, whose removal must not free it.
         self._seen -= {name}
-        self.taken[name] = plug = Plug(
+        self.taken[name] = endpoint = Plug(
             name=name,
             address=address,
             slot=replica.slot,
@@ -91,29 +94,29 @@ class Places(Struct):
             host_name=host_name,
             ports=of_containers(replica.workload),
         )
-        return plug
+        return endpoint
 
 
 def place(address: str) -> int:
-    """Return the last number of an address, 0 for none."""
+    """Return the last octet of an IPv4 address, or 0 for ""."""
     return int(address.rpartition(".")[2] or 0)
 
 
 def sixth(address: str) -> str:
-    """Return the IPv6 address of the container that has this one."""
+    """Return the IPv6 address of the container with this IPv4 address."""
     return str(ipaddress.IPv6Address(f"{SUBNET_6}{place(address)}"))
 
 
 def spelled(ports: Iterable[Port]) -> str:
-    """Return ports as a label has them: Podman shows none without its own network."""
+    """Encode ports as a label; Podman lists ports only for its own networks."""
     return " ".join(
         f"{each.address}|{each.host}|{each.container}|{each.protocol}" for each in ports
     )
 
 
 def read(label: str) -> tuple[Port, ...]:
-    """Return what `spelled` wrote."""
-    found = (word.split("|") for word in label.split())
+    """Decode a label made by `encode_ports`."""
+    entries = (word.split("|") for word in label.split())
     return tuple(
         Port(
             address=address,
@@ -121,5 +124,5 @@ def read(label: str) -> tuple[Port, ...]:
             container=int(container),
             protocol="udp" if protocol == "udp" else "tcp",
         )
-        for address, host, container, protocol in found
+        for address, host, container, protocol in entries
     )

@@ -1,7 +1,7 @@
-"""The cables of this device's containers: who has which address, and the files for it.
+"""Tracks the containers' veth addresses and writes their hosts and resolver files.
 
-A container that has been created keeps its address for life. Its files are on disk, not
-in /run: one that is started after a power cut mounts them.
+A container keeps its address for its lifetime. The files are on disk, not in /run, so
+that they can still be mounted after a power cut.
 """
 
 from collections.abc import Iterable
@@ -16,71 +16,70 @@ from node.containers.replica import Container, Replica
 
 
 class Cables:
-    """What is known of them; `is_ready` says whether new containers get one."""
+    """The veth endpoints of all containers; new ones get one only if `is_ready`."""
 
     def __init__(self, folder: Path) -> None:
-        """Know of none; the first look at the containers tells."""
+        """Start empty; the first `sync` finds the existing containers."""
         self.folder = folder
         self.is_ready = False
         self.is_cut_off = False
-        """Whether another firewall drops what passes through them."""
-        self._places = Places()
+        """Whether another firewall drops the traffic of the veth pairs."""
+        self._addresses = Places()
         self._is_swept = False
 
     @property
     def plugs(self) -> tuple[Plug, ...]:
-        """Return every container that has an address, also those just being made."""
-        return tuple(self._places.taken.values())
+        """Return all endpoints, including those of containers being created."""
+        return tuple(self._addresses.taken.values())
 
     def look(self, containers: Iterable[Container]) -> None:
-        """Take in which containers there are, and remove the files of those gone."""
-        seen = [_plug(each) for each in containers if each.host_name]
-        gone = self._places.look(seen)
-        if self.is_ready and not self._is_swept:  # what went while nobody looked
+        """Record the existing containers, and remove the files of deleted ones."""
+        endpoints = [_endpoint(each) for each in containers if each.host_name]
+        gone = self._addresses.look(endpoints)
+        if self.is_ready and not self._is_swept:  # removed while the daemon was down
             self._is_swept = True
-            names = {each.name for each in seen}
-            there = self.folder.iterdir() if self.folder.is_dir() else ()
-            gone = frozenset(each.name for each in there if each.name not in names)
+            names = {each.name for each in endpoints}
+            folders = self.folder.iterdir() if self.folder.is_dir() else ()
+            gone = frozenset(each.name for each in folders if each.name not in names)
         for name in gone:
             _remove(self.folder / name)
 
     def joint(self, replica: Replica, name: str) -> Joint | None:
-        """Return the cable of a container about to be made, None where it gets none.
+        """Allocate a new container's veth address and files; None if it gets no veth.
 
-        Raises `ConfigError` without an address, `StoreError` without a place on disk.
+        Raises `ConfigError` if no address is left, `StoreError` if a write fails.
         """
-        has_cables = self.is_ready and not self.is_cut_off
-        if not has_cables or replica.workload.network == "none":
+        is_usable = self.is_ready and not self.is_cut_off
+        if not is_usable or replica.workload.network == "none":
             return None
         folder = self.folder / name
         try:
             folder.mkdir(mode=0o755, parents=True, exist_ok=True)
-            for each in joining.FILES:  # Podman mounts no file that is not there
-                (folder / each).touch()
-                (folder / each).chmod(0o644)  # for every user in the container
+            for file_name in joining.FILES:  # Podman mounts no file that is not there
+                (folder / file_name).touch()
+                (folder / file_name).chmod(0o644)  # for every user in the container
         except OSError as error:
             problem = f"cannot prepare the network of {replica.slot}: {error.strerror}"
             raise StoreError(problem) from error
-        plug = self._places.allot(replica, name, joining.host_name(replica))
-        return Joint(plug=plug, folder=str(folder))
+        endpoint = self._addresses.allot(replica, name, joining.host_name(replica))
+        return Joint(plug=endpoint, folder=str(folder))
 
-    def write(self, plug: Plug, files: dict[str, str]) -> None:
-        """Write a container's files anew where they differ, in their places.
+    def write(self, endpoint: Plug, files: dict[str, str]) -> None:
+        """Update a container's changed network files in place; raises `OSError`.
 
-        A container has the file mounted, not its folder: another one in its place would
-        never be seen. Raises `OSError`.
+        Each file is bind-mounted, so the container would not see a renamed replacement.
         """
         for name, text in files.items():
-            path = self.folder / plug.name / name
+            path = self.folder / endpoint.name / name
             if path.exists() and path.read_bytes() != text.encode():
                 with path.open("r+b") as file:
                     file.write(text.encode())
                     file.truncate()
 
 
-def is_there(plug: Plug) -> bool:
-    """Return whether this device has its end of a container's cable."""
-    return Path(f"/proc/sys/net/ipv4/conf/tt{cable.place(plug.address)}").exists()
+def is_there(endpoint: Plug) -> bool:
+    """Return whether the host side of a container's veth pair exists."""
+    return Path(f"/proc/sys/net/ipv4/conf/tt{cable.place(endpoint.address)}").exists()
 
 
 def _remove(folder: Path) -> None:
@@ -91,7 +90,7 @@ def _remove(folder: Path) -> None:
         folder.rmdir()
 
 
-def _plug(container: Container) -> Plug:
+def _endpoint(container: Container) -> Plug:
     return Plug(
         name=container.name,
         address=container.address,

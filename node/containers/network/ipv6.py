@@ -1,11 +1,10 @@
-"""A network with IPv6 for the containers of a device that has no IPv4.
+"""An IPv6 Podman network for the containers of IPv6-only devices.
 
-Podman's own network has IPv4 alone: on a LAN without it, containers there reach nobody,
-and nobody reaches their ports. Where a device has both, they stay on Podman's network:
-netavark has no way from ``[::1]`` to a port that is published over IPv6, so every
-program on the device that says ``localhost`` would wait for an answer in vain.
+Podman's default network is IPv4-only, so on an IPv6-only LAN its containers are
+unreachable. Dual-stack devices stay on the default network: netavark does not route
+``[::1]`` to ports published over IPv6, so connections to ``localhost`` would hang.
 
-Containers join when they are made. Those that run stay where they are.
+Containers join the network when they are created; running ones are not moved.
 """
 
 import socket
@@ -26,46 +25,44 @@ NETWORK = {
     "ipv6_enabled": True,
     "dns_enabled": False,
 }
-LINK_LOCAL = "169.254."  # what a machine gives itself where no IPv4 is
+LINK_LOCAL = "169.254."  # self-assigned when there is no IPv4 network
 CONFIGURED = Path("/proc/sys/net/ipv6/conf")
 FORGETS = "1"
-"""Of ``accept_ra``: the kernel learns its addresses from the router, and stops when it
-forwards packets, as it must for containers. 2 is to go on."""
+"""The ``accept_ra`` value that ignores router advertisements while forwarding."""
 
 
 def is_needed(machine: Machine) -> bool:
-    """Return whether others reach this machine over IPv6 alone."""
     own = addresses.outward(machine)
     is_ipv4 = any(":" not in each and not each.startswith(LINK_LOCAL) for each in own)
     return bool(own) and not is_ipv4
 
 
 class OwnNetwork(Struct, kw_only=True):
-    """The network as one Podman has it; call it from a thread."""
+    """Manages the IPv6 network in Podman. Methods block, so call them from a thread."""
 
     api: PodmanApi
     cannot: bool = False
-    """Whether this kernel or netavark was found unable to serve it."""
+    """Whether the kernel or netavark turned out not to support the network."""
 
     def join(self, spec: Mapping[str, Any]) -> Mapping[str, Any]:
-        """Return what Podman is told to create, on this network if it is needed."""
+        """Return the container spec, attached to this network if it is needed."""
         if spec["netns"]["nsmode"] != "bridge" or self.cannot:
             return spec
         machine = netlink.machine()
         if not is_needed(machine) or would_forget(machine, CONFIGURED):
             return spec
-        known = self.api.call(
+        reply = self.api.call(
             Call("GET", f"/networks/{NAME}/exists"), missing_is_fine=True
         )
-        if known.status == NOT_FOUND:
+        if reply.status == NOT_FOUND:
             self.api.call(Call("POST", "/networks/create", body=NETWORK))
         return {**spec, "Networks": {NAME: {}}}
 
     def is_at_fault(self, container: str, problem: str) -> bool:
-        """Return whether a container did not start because of this network.
+        """Return whether this network is why a container failed to start.
 
-        A small kernel may not translate addresses of IPv6. No other container joins
-        then until the daemon starts again.
+        A minimal kernel may lack IPv6 NAT. The network is then not used again until the
+        daemon restarts.
         """
         if "netavark" not in problem or self.cannot:
             return False
@@ -78,14 +75,14 @@ class OwnNetwork(Struct, kw_only=True):
         return self.cannot
 
 
-def would_forget(machine: Machine, configured: Path) -> bool:
-    """Return whether this machine would lose its own addresses by forwarding."""
-    if _read(configured / "all" / "forwarding") == "1":
+def would_forget(machine: Machine, sysctls: Path) -> bool:
+    """Return whether enabling forwarding would drop autoconfigured addresses."""
+    if _read(sysctls / "all" / "forwarding") == "1":
         return False
     own = addresses.outward(machine)
-    found = {each.interface for each in machine.addresses if each.address in own}
-    names = {name for index, name in socket.if_nameindex() if index in found}
-    return any(_read(configured / name / "accept_ra") == FORGETS for name in names)
+    indexes = {each.interface for each in machine.addresses if each.address in own}
+    names = {name for index, name in socket.if_nameindex() if index in indexes}
+    return any(_read(sysctls / name / "accept_ra") == FORGETS for name in names)
 
 
 def _read(path: Path) -> str:

@@ -1,4 +1,4 @@
-"""Which network a container gets, as Podman's SpecGenerator wants to hear it."""
+"""Builds the network fields of a container's Podman spec."""
 
 import re
 from collections.abc import Iterable
@@ -16,51 +16,51 @@ from node.containers.replica import Replica
 HOST_NAME_MAX = 63  # RFC 1035: a DNS label
 UNPRIVILEGED_PORTS = "net.ipv4.ip_unprivileged_port_start"
 HOSTS, RESOLVER = FILES = ("hosts", "resolv.conf")
-"""What Podman writes for a container on a network of its own."""
+"""The files in /etc that Podman would write for a container on its own networks."""
 
 
 class Joint(Struct, frozen=True, kw_only=True):
-    """A container's cable, and the folder on this device that has its `FILES`."""
+    """A container's veth endpoint, and the host folder with its `ETC_FILES`."""
 
     plug: Plug
     folder: str
 
 
 def host_name(replica: Replica) -> str:
-    """Return what a container calls itself: ``web-2``, or what it was asked to."""
+    """Return a container's hostname: the manifest's, or one such as ``web-2``."""
     name = re.sub(r"[.@~]", "-", replica_of(replica.slot))
     return replica.workload.hostname or name[:HOST_NAME_MAX].rstrip("-")
 
 
 def render(replica: Replica, joint: Joint | None) -> dict[str, Any]:
-    """Return what Podman is told of a container's network; by cable if ``joint``."""
+    """Return the spec's network fields; with ``attachment`` they use a veth pair."""
     workload = replica.workload
     network: dict[str, Any] = {"netns": {"nsmode": workload.network}}
     if workload.network == "host":
-        # Its own name, or the device's.
+        # Without a hostname of its own, it uses the device's.
         if workload.hostname:
             network |= {"hostname": workload.hostname, "utsns": {"nsmode": "private"}}
-        return network | (_named(joint, (HOSTS,)) if joint else {})
+        return network | (_managed_files(joint, (HOSTS,)) if joint else {})
     network["hostname"] = host_name(replica)
-    # Without capabilities nobody binds port 80; in a network namespace of its own
-    # there is nobody to protect from it.
+    # Without capabilities a process cannot bind port 80. Allowing that is safe in a
+    # private network namespace.
     network["sysctl"] = {UNPRIVILEGED_PORTS: "0"}
     if workload.network != "bridge":
         return network
     if joint is None:
         network["portmappings"] = [_port(port) for port in of_containers(workload)]
         if workload.hosts:
-            known = sorted(workload.hosts.items())
-            network["hostadd"] = [f"{name}:{address}" for name, address in known]
+            hosts = sorted(workload.hosts.items())
+            network["hostadd"] = [f"{name}:{address}" for name, address in hosts]
         return network
-    named, address = _named(joint, FILES), joint.plug.address
-    named["labels"] |= {
+    fields, address = _managed_files(joint, FILES), joint.plug.address
+    fields["labels"] |= {
         ADDRESS_LABEL: address,
         PORTS_LABEL: cable.spelled(of_containers(workload)),
     }
     return (
         network
-        | named
+        | fields
         | {
             "netns": {"nsmode": "none"},  # the hook gives it one
             "annotations": {ADDRESS_LABEL: address},
@@ -69,20 +69,20 @@ def render(replica: Replica, joint: Joint | None) -> dict[str, Any]:
     )
 
 
-def _named(joint: Joint, files: Iterable[str]) -> dict[str, Any]:
-    """Return what has a container read files of ours."""
+def _managed_files(attachment: Joint, files: Iterable[str]) -> dict[str, Any]:
+    """Return the spec fields that mount the daemon's files in /etc."""
     return {
-        "labels": {NAME_LABEL: joint.plug.host_name},
+        "labels": {NAME_LABEL: attachment.plug.host_name},
         "use_image_hosts": True,
-        "mounts": [_file(joint, name) for name in files],
+        "mounts": [_file(attachment, name) for name in files],
     }
 
 
-def _file(joint: Joint, name: str) -> dict[str, Any]:
-    """Return a file of ours in /etc, which is written anew while the container runs."""
+def _file(attachment: Joint, name: str) -> dict[str, Any]:
+    """Return the mount of a file in /etc, which is updated while the container runs."""
     return {
         "Type": "bind",
-        "Source": f"{joint.folder}/{name}",
+        "Source": f"{attachment.folder}/{name}",
         "Destination": f"/etc/{name}",
         "Options": ["rbind", "rw", "nosuid", "nodev", "noexec", "z"],
     }
