@@ -1,1 +1,1 @@
-"""Open this to change what should run here: assignment, documents, neighbours."""
+"""Desired state: what should run on this device, derived from signed documents."""

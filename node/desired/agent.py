@@ -1,8 +1,8 @@
-"""What a device believes and wants, between messages: judged, stored, then acted on.
+"""The agent: holds the device's desired state and keeps it on disk.
 
-The agent has no loop, no clock and no Podman: `receive` takes what arrived and writes
-what was accepted, `replicas` says what to run, `report` what to tell the hub. Writing
-comes before acting; when the disk refuses, what is believed is read from it again.
+It has no event loop and does not call Podman. `receive` takes a message from the hub,
+`replicas` returns what should run, and `build_report` creates the status report. Every
+change is written to disk before the device acts on it.
 """
 
 from collections.abc import Callable, Iterable, Mapping
@@ -37,7 +37,7 @@ from node.rollout.trials import Staged
 
 @dataclass(slots=True, kw_only=True)
 class Agent:
-    """One device's beliefs; every change of them is on disk when a method returns."""
+    """A device's desired state; every change is on disk when a method returns."""
 
     device: Device
     journal: Journal
@@ -47,143 +47,150 @@ class Agent:
     places: dict[str, ReplicaPlace] = field(default_factory=dict)
     revisions: dict[tuple[str, int], documents.Deployment] = field(default_factory=dict)
     site: SiteWord = field(default_factory=SiteWord)
-    """What the site said last; `decide` takes it in."""
+    """The latest failover decision of the site, which `decide` uses."""
     here: Here = field(default_factory=Here)
-    """What was seen last of the containers."""
+    """The latest observed state of the containers."""
     given_up: set[str] = field(default_factory=set)
-    """Slots that operators took from this device, until the site heard of it."""
+    """Slots that an operator removed from this device, until failover learns of it."""
     image_ids: ImageIds = field(init=False)
     _offered: frozenset[str] = frozenset()
-    _standing: tuple[int, Facts, Standing] | None = None
+    _status_cache: tuple[int, Facts, Standing] | None = None
     staged: Staged = field(init=False)
     later: Places = field(default_factory=dict)
-    """What slots change to when its window opens."""
+    """Revision changes that wait for their maintenance window."""
     switches: Places = field(default_factory=dict)
-    """What slots change to by stopping a copy that neighbours count on."""
-    _held_up: Places = field(default_factory=dict)
-    _wanted: tuple[Replica, ...] | None = None
-    """What follows from places, revisions, trials and secrets, until they change."""
+    """Revision changes that stop a replica, and so need an update permit."""
+    _awaiting_permit: Places = field(default_factory=dict)
+    _desired: tuple[Replica, ...] | None = None
+    """The desired replicas, cached until slots, revisions or secrets change."""
     _standbys: tuple[Mapping[str, int], tuple[Replica, ...]] | None = None
     clock_set_by: Callable[[], float] = lambda: 0.0
-    """By how many seconds the wall clock was set since this was last asked."""
+    """Returns the seconds that the wall clock jumped since the last call."""
 
     def __post_init__(self) -> None:
-        """Take up where the disk says we were."""
+        """Restore the state from disk."""
         self.intake = Intake(ledger=self.device.ledger)
         self.receiver = DocumentReceiver(
             device=self.device, intake=self.intake, emit=self.tell
         )
         self.image_ids = ImageIds(self.device.store.folder)
-        held = self.device.store.read_places()
-        self.places = {place.slot: place for place in held}
+        stored = self.device.store.read_places()
+        self.places = {place.slot: place for place in stored}
         self.staged = Staged(device=self.device, tell=self.tell)
         self.staged.load()
         for name in self.device.store.damaged:
-            self.tell("damaged", name, "set aside; the hub sends it again")
+            self.tell("damaged", name, "moved to damaged/; the hub will send it again")
         for name in self.device.store.mended:
-            self.tell("damaged", name, "mended from its copy")
+            self.tell("damaged", name, "restored from its copy")
         self._load_revisions()
         self.decide()
 
     @property
     def ledger(self) -> Ledger:
-        """Return what is believed."""
+        """Return the trust ledger: all documents that the device has verified."""
         return self.device.ledger
 
     def tell(
         self, kind: str, subject: str, text: str, **parts: Unpack[DeviceParts]
     ) -> None:
-        """Write down an event; a full disk must not stop the work."""
+        """Add an event to the log; a full disk is counted but does not raise."""
         try:
             self.journal.add(kind, subject, text, self.device.clock(), **parts)
         except StoreError:
             self.intake.refusals["journal: disk full"] += 1
 
     def receive(self, payload: bytes) -> bool:
-        """Take a message; return whether anything new is believed."""
-        self.look_at_clock()  # it may be set back before anybody looks again
+        """Process a message from the hub; return whether it contained anything new."""
+        self.look_at_clock()  # it may jump back before the next periodic check
         result = self.receiver.receive(payload, self.revisions)
         if result is None:
-            self._recompute()
+            self._clear_cache()
             return False
         received, has_new = result
-        is_news = self.staged.proofs.take(received.evidence, self.ledger.deployments)
-        if has_new or received.known or is_news:
+        has_new_evidence = self.staged.proofs.take(
+            received.evidence, self.ledger.deployments
+        )
+        if has_new or received.known or has_new_evidence:
             self.decide()
-        return has_new or is_news
+        return has_new or has_new_evidence
 
     def decide(self) -> None:
-        """Decide anew what runs here, and remember it before anything acts on it.
+        """Recompute the desired state and save it before anything acts on it.
 
-        What cannot be remembered is not acted on: then everything stays as it was. So
-        it does while the operator's word on this device is damaged, until it is back.
+        Nothing changes if it cannot be saved, or while this device's node document is
+        damaged and has not been resent.
         """
         self._load_revisions()
         ledger, me = self.ledger, self.device.identity.device
         if ledger.is_hidden(f"node/{me}") and not ledger.is_revoked(me):
             return
-        fallbacks = self._fallbacks()
-        beliefs = Beliefs(
+        fallbacks = self._rollback_policy()
+        inputs = Beliefs(
             places=self.places,
             unreadable=self._unreadable(),
             assignment=ledger.assignment,
             fallbacks=fallbacks,
             site=self.site,
         )
-        decision = decide(beliefs)
-        self._hear(decision)
+        decision = decide(inputs)
+        self._record_decision(decision)
         try:
             self.staged.enter(decision.places, self.places, fallbacks)
             self.device.store.write_places(decision.places.values())
         except StoreError as error:
             self.receiver.record_store_error(error)
             trials = self.staged.trials
-            self._take_up(going_back(decision.places, self.places, trials))
+            self._set_assigned(going_back(decision.places, self.places, trials))
             return
         self.later = decision.later
-        self._take_up(decision.places)
-        with suppress(StoreError):  # what is left over is removed another time
+        self._set_assigned(decision.places)
+        with suppress(StoreError):  # the next call prunes what is left
             used = (*self.places.values(), *self.kept())
             self.device.store.prune(ledger, used)
 
-    def _hear(self, decision: Decision) -> None:
-        """Take in what a decision says beside the places."""
+    def _record_decision(self, decision: Decision) -> None:
+        """Log a decision's refusals, and store its results other than the slots."""
         for refused in decision.refused:
             self.intake.count(refused)
             self.tell("refused", "assignment", refused.problem)
         self._offered = decision.offered
-        self.switches, self._held_up = decision.switches, decision.held_up
-        if decision.given_up:  # until the site speaks again, it did not give them
+        self.switches, self._awaiting_permit = decision.switches, decision.held_up
+        if decision.given_up:  # drop them until the site's next decision
             self.given_up |= decision.given_up
             settled = self.site.settled.without(decision.given_up)
             self.site = replace(self.site, settled=settled)
 
     def kept(self) -> tuple[ReplicaPlace, ...]:
-        """Return what our slots may go back to, and what runs beside them."""
+        """Return each slot's rollback revision and its old (blue) replica, if any."""
         return kept(self.places, self.staged.trials.book)
 
-    def _take_up(self, places: dict[str, ReplicaPlace]) -> None:
-        """Let these be the places from now on."""
+    def _set_assigned(self, places: dict[str, ReplicaPlace]) -> None:
+        """Replace the assigned slots, and log every rollback."""
         before, self.places = self.places, places
         self._load_revisions()
         for slot, place in places.items():
-            was = before.get(slot, place).version
-            if place.version < was:
-                text = f"revision {was} gave way to revision {place.version}"
+            previous = before.get(slot, place).version
+            if place.version < previous:
+                text = (
+                    f"rolled back from revision {previous} to revision {place.version}"
+                )
                 self.tell("went back", slot, text)
 
     def offered(self) -> dict[Slot, int]:
-        """Return the slots the hub gave this device within limits, with their terms."""
+        """Return the valid slots in the hub's assignment, with their terms."""
         assignment = self.ledger.assignment
-        given = assignment.replicas if assignment else ()
+        replicas = assignment.replicas if assignment else ()
         return {
-            Slot(each.slot): each.term for each in given if each.slot in self._offered
+            Slot(each.slot): each.term
+            for each in replicas
+            if each.slot in self._offered
         }
 
     def can_catch_up(self) -> bool:
-        """Return whether something was missed, and the disk would take it now.
+        """Retry after a failed write; return whether to request documents again.
 
-        What had arrived and was not acted on is, then; the rest must be sent again.
+        If the disk has room again, documents that were stored but not applied take
+        effect.
         """
         if not self.receiver.needs_resend or not self.device.store.has_room():
             return False
@@ -192,78 +199,80 @@ class Agent:
         return not self.receiver.needs_resend
 
     def look_at_clock(self) -> None:
-        """Notice that the wall clock was set: what it made us refuse may be right."""
+        """Log a wall clock jump, and request documents that it may have invalidated."""
         if seconds := self.clock_set_by():
-            text = f"the clock was set by {seconds:.0f} s"
+            text = f"the clock jumped by {seconds:.0f} s"
             self.tell("clock", self.device.name, text)
             self.receiver.needs_resend = True
 
     def standing(self) -> Standing:
-        """Return what operators said of this device, and its own facts as labels.
+        """Return the device's site, labels (facts included) and scheduling state.
 
-        What the site has settled is not in it.
+        The result does not include failover decisions.
         """
-        kept, ledger = self._standing, self.ledger
-        if kept is None or (kept[0], kept[1]) != (ledger.revision, self.facts):
+        cached, ledger = self._status_cache, self.ledger
+        if cached is None or (cached[0], cached[1]) != (ledger.revision, self.facts):
             me, name = self.device.identity.device, self.device.name
             status = assigned.device_status(ledger, me, name, self.facts)
-            kept = (ledger.revision, self.facts, status)
-            self._standing = kept
-        return kept[2]
+            cached = (ledger.revision, self.facts, status)
+            self._status_cache = cached
+        return cached[2]
 
-    def _fallbacks(self) -> Fallbacks:
-        """Return what binds this device: operators, the site, and its own trials."""
-        settled, staging = self.site.settled, self.staged.staging()
-        standing = replace(self.standing(), settled=settled, staging=staging)
-        law = Law(
+    def _rollback_policy(self) -> Fallbacks:
+        """Combine the signed limits, the failover state and the bake time results."""
+        settled, gates = self.site.settled, self.staged.staging()
+        status = replace(self.standing(), settled=settled, staging=gates)
+        limits = Law(
             deployments=self.ledger.deployments,
-            standing=standing,
+            standing=status,
             revisions=self.revisions,
         )
         trials, controls = self.staged.trials, self.ledger.controls
-        return Fallbacks(trials=trials, controls=controls, law=law)
+        return Fallbacks(trials=trials, controls=controls, law=limits)
 
     def version(self, slot: str) -> int:
-        """Return the version that runs in a slot of ours, 0 for none."""
+        """Return the revision assigned to a slot on this device, or 0."""
         place = self.places.get(slot)
         return place.version if place else 0
 
     def replicas(self) -> tuple[Replica, ...]:
-        """Return what this device should run now."""
-        if self._wanted is None:
-            self._wanted = self._replicas(self.places.values())
-        found = wanted.informed(self._wanted, self.site.ended, self.site.notes)
-        return wanted.held_back(found, self.site.waits, self.site.lapsed)
+        """Return the replicas that this device should run now."""
+        if self._desired is None:
+            self._desired = self._replicas(self.places.values())
+        replicas = wanted.informed(self._desired, self.site.ended, self.site.notes)
+        return wanted.held_back(replicas, self.site.waits, self.site.lapsed)
 
     def older(self) -> tuple[Replica, ...]:
-        """Return what runs on beside a newer version of its slot."""
-        found = wanted.elders(self._replicas(self._fallbacks().older(self.places)))
-        return wanted.held_back(found, self.site.waits, self.site.lapsed)
+        """Return the old (blue) replicas that run next to a newer revision."""
+        replicas = wanted.elders(
+            self._replicas(self._rollback_policy().older(self.places))
+        )
+        return wanted.held_back(replicas, self.site.waits, self.site.lapsed)
 
     def replica(self, slot: str) -> Replica | None:
-        """Return what belongs into a slot of ours, whether it may start yet or not."""
+        """Return the replica assigned to a slot, even if it may not start yet."""
         place = self.places.get(slot)
         return next(iter(self._replicas((place,) if place else ())), None)
 
     def standbys(self) -> tuple[Replica, ...]:
-        """Return what may have to run here: what neighbours do, what waits for later.
+        """Return the replicas to prepare: failover candidates and pending updates.
 
-        Each in the version that would run here.
+        Each has the revision that it would run on this device.
         """
         slots = self.site.standby
         if self._standbys is None or slots != self._standbys[0]:
-            taken = assigned.taken_over(slots, self._fallbacks().law)
-            places = (*self.later.values(), *self._held_up.values(), *taken)
+            taken = assigned.taken_over(slots, self._rollback_policy().law)
+            places = (*self.later.values(), *self._awaiting_permit.values(), *taken)
             self._standbys = (slots, self._replicas(places))
         return self._standbys[1]
 
     def is_prepared(self, slot: str) -> bool:
-        """Return whether a replica of ours has its image here and could be started."""
+        """Return whether a slot's replica has its image and could be started."""
         replica = self.replica(slot)
         return replica is not None and self._has_image(replica)
 
     def is_ready(self, slot: str, version: int) -> bool:
-        """Return whether what a slot changes to has its image and its secrets here."""
+        """Return whether a slot's pending revision has its image and its secrets."""
         return all(
             self._has_image(each) and not each.waits_for
             for each in self.standbys()
@@ -276,55 +285,54 @@ class Agent:
 
     def _replicas(self, places: Iterable[ReplicaPlace]) -> tuple[Replica, ...]:
         proved = self.staged.trials.book.proved
-        found = wanted.replicas(
+        replicas = wanted.replicas(
             places, self.revisions, self.device.secret_versions(), proved
         )
-        found = wanted.configured(found, self.standing())
-        return self.image_ids.told(found)
+        replicas = wanted.configured(replicas, self.standing())
+        return self.image_ids.told(replicas)
 
     def learn_image(self, manifest: str, image_id: str) -> None:
-        """Take in the ID of an image that was signed by its manifest alone."""
+        """Record the ID of an image that was signed only by its manifest digest."""
         try:
             self.image_ids.learn(manifest, image_id)
-        except StoreError as error:  # it is asked for again after the next start
+        except StoreError as error:  # it is looked up again after a restart
             self.tell("failed", "store", str(error))
-        self._recompute()
+        self._clear_cache()
 
-    def watch(self, looks: Iterable[Look], now: float) -> Findings:
-        """Take in how slots on trial are doing, ``now`` by CLOCK_BOOTTIME."""
-        found = self.staged.look(looks, now)
-        if found.proved:
-            self._recompute()
-        return found
+    def watch(self, samples: Iterable[Look], now: float) -> Findings:
+        """Evaluate the slots that are in bake time; ``now`` is CLOCK_BOOTTIME."""
+        results = self.staged.look(samples, now)
+        if results.proved:
+            self._clear_cache()
+        return results
 
     def condemn(self, slot: str, reason: str, log: str, version: int = 0) -> None:
-        """Give up a version on trial, 0 for whichever is, and go back if it can be."""
+        """Mark a baking revision (0 for any) as failed, and roll back if possible."""
         if self.staged.condemn(slot, reason, log, version) is not None:
             self.decide()
 
     def has_trials(self, place: ReplicaPlace) -> bool:
-        """Return whether a rollout judges this version, now or before."""
+        """Return whether this revision's deployment has a rollout with a bake time."""
         signed = self.revisions.get((place.deployment, place.version))
         return signed is None or signed.rollout is not None
 
     def change_in_time(self) -> bool:
-        """Make the changes whose window has opened; return whether there were any."""
+        """Apply updates whose window has opened; return whether there were any."""
         if not self.later or not self.staged.is_due(self.later, self.device.name):
             return False
         self.decide()
         return True
 
-    def _recompute(self) -> None:
-        """Forget what was computed from places, revisions, trials and secrets."""
-        self._wanted, self._standbys = None, None
+    def _clear_cache(self) -> None:
+        self._desired, self._standbys = None, None
 
     def deployed(self) -> tuple[str, ...]:
-        """Return the deployments that have not ended; one that is damaged has not."""
+        """Return the names of deployments not removed, including damaged ones."""
         missing = (each.rpartition("/")[2] for each in self.device.store.missing)
         return (*self.ledger.deployments, *missing)
 
     def untouchable(self) -> frozenset[str]:
-        """Return slots whose signed revision was lost: their containers are let be."""
+        """Return the slots whose revision is lost; their containers are left alone."""
         lost = {
             slot
             for slot, place in self.places.items()
@@ -333,9 +341,9 @@ class Agent:
         return frozenset(lost)
 
     def _unreadable(self) -> dict[str, ReplicaPlace]:
-        """Return what runs of deployments whose newest file is damaged: not ended.
+        """Return the slots of deployments whose newest document is damaged.
 
-        Its container is `untouchable` until the hub sent the document again.
+        They stay in `frozen_slots` until the hub has resent the document.
         """
         ledger, missing = self.ledger, self.device.store.missing
         if ledger.is_revoked(self.device.identity.device):
@@ -348,9 +356,9 @@ class Agent:
         }
 
     def open_secrets(self, replica: Replica) -> dict[str, bytes]:
-        """Return the plain values of a replica's secrets by short name.
+        """Decrypt a replica's secrets, keyed by short name.
 
-        Raises `TrustError` when a box is not what its outside says.
+        Raises `TrustError` if a secret's content does not match its header.
         """
         deployment = replica.deployment
         return {
@@ -367,7 +375,7 @@ class Agent:
         replicas: Iterable[ReplicaStatus],
         neighbours: Iterable[Neighbour] = (),
     ) -> Report:
-        """Return this device's word about itself; ``counter`` is (boot, seq)."""
+        """Build this device's status report; ``counter`` is (boot, seq)."""
         boot, seq = counter
         return Report(
             fleet=self.ledger.fleet,
@@ -388,16 +396,16 @@ class Agent:
         )
 
     def held(self) -> tuple[Held, ...]:
-        """Return the newest of every stream whose document is on this disk."""
+        """Return the newest version of every stream that is stored on this device."""
         return inventory.held(self.ledger, self.device.store.missing)
 
     def _load_revisions(self) -> None:
-        """Have the newest revisions at hand, what runs, and what to go back to."""
+        """Load the newest revisions, the running ones and the rollback targets."""
         places = (*self.places.values(), *self.kept())
         used = [(each.deployment, each.version) for each in places]
         newest, read = self.ledger.deployments, self._read_revision
         self.revisions = wanted.at_hand(newest, used, self.revisions, read)
-        self._recompute()
+        self._clear_cache()
 
     def _read_revision(self, name: str, version: int) -> documents.Deployment | None:
         try:

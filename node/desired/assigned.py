@@ -1,19 +1,19 @@
-"""This node's share: which replicas it runs, by the operator's word and the hub's.
+"""Validates the hub's assignment against the limits that the operator signed.
 
 Rules:
 
-- The operator says what may run, the hub says where; only both together start one.
-- A place outside what the operator signed (labels, sites, replica count, revision) is
+- The operator signs what may run and the hub signs where; a replica needs both.
+- An assignment outside the signed limits (labels, sites, replica count, revision) is
   refused and changes nothing.
-- A replica is given up only for a cause the operator signed: a newer deployment, a
-  tombstone, this node drained or relabelled, this device revoked. An assignment that
-  merely forgets one is refused for that replica: the hub cannot take away.
-- A job that shares a volume with a service may also be given up while that service is
-  not on this device: it follows the service.
-- Of a range of replicas, those above the least are the hub's to give and to take. One
-  that was taken over stays for as long as the site's plan has it.
-- Which version of a deployment may run is `node.rollout.versions`.
-- A device whose voucher waits for approval runs nothing before its node document.
+- A replica is removed only for a cause that the operator signed: a newer revision, a
+  tombstone, a drain, a label change or a revocation. If an assignment merely omits a
+  replica, the replica keeps running.
+- A job that shares a volume with a service follows that service, so it may also be
+  removed while the service is not on this device.
+- With autoscaling, the hub may add and remove replicas above the minimum. One that was
+  taken over stays for as long as it is in the site plan.
+- `node.rollout.revision_rules` decides which revision may run.
+- A device whose voucher needs approval runs nothing until it has a node document.
 """
 
 from collections.abc import Container, Mapping
@@ -31,90 +31,93 @@ from node.rollout.limits import Law, Places, Standing
 
 
 class Share(Struct, frozen=True, kw_only=True):
-    """What to run from now on, and what was refused on the way."""
+    """The slots to run, and the parts of the assignment that were refused."""
 
     places: Places
     refused: tuple[Refused, ...] = ()
     later: Places = field(default_factory=dict)
-    """What these slots change to as soon as its window is open."""
+    """Revision changes that wait for their maintenance window."""
 
 
-def share(held: Places, assignment: Assignment | None, law: Law) -> Share:
-    """Return the new share.
+def share(current: Places, assignment: Assignment | None, signed_limits: Law) -> Share:
+    """Return the slots to run after applying the hub's assignment to ``current``.
 
-    That an assignment knows less than the site has settled is no attempt to take
-    something away.
+    A slot that failover has moved is not counted as a refusal if the hub omits it.
     """
-    standing = law.standing
-    if standing.is_revoked or not standing.is_ready:
+    status = signed_limits.standing
+    if status.is_revoked or not status.is_ready:
         return Share(places={})
-    lasting = _kept(held, law)
+    valid = _still_valid(current, signed_limits)
     if assignment is None:
-        return Share(places=lasting)
+        return Share(places=valid)
     offered = {place.slot: place for place in assignment.replicas}
-    taken = _taken(lasting, offered, law)
-    kept = {
+    accepted = _accept_offered(valid, offered, signed_limits)
+    retained = {
         slot: place
-        for slot, place in lasting.items()
-        if slot not in offered and not _has_cause(place, law)
+        for slot, place in valid.items()
+        if slot not in offered and not _has_cause(place, signed_limits)
     }
-    here = {*kept, *offered, *standing.settled.ours} - standing.settled.others
-    present = {(deployment_of(slot), workload_of(slot)) for slot in here}
-    kept = {
+    slots = {*retained, *offered, *status.settled.ours} - status.settled.others
+    present = {(deployment_of(slot), workload_of(slot)) for slot in slots}
+    retained = {
         slot: place
-        for slot, place in kept.items()
-        if not _has_lost_service(place, present, law)
+        for slot, place in retained.items()
+        if not _has_lost_service(place, present, signed_limits)
     }
     refused = tuple(
         _takes_away(place)
-        for slot, place in kept.items()
-        if slot not in standing.settled.slots and not _is_extra(place, law)
+        for slot, place in retained.items()
+        if slot not in status.settled.slots and not _is_extra(place, signed_limits)
     )
     return Share(
-        places={**kept, **taken.places},
-        refused=(*taken.refused, *refused),
-        later=taken.later,
+        places={**retained, **accepted.places},
+        refused=(*accepted.refused, *refused),
+        later=accepted.later,
     )
 
 
-def moved(share: Share, before: Places, law: Law) -> Share:
-    """Return the share after failover had its word on the slots that move.
+def moved(validated: Share, before: Places, signed_limits: Law) -> Share:
+    """Add the slots that this device took over, and drop those that it handed over.
 
-    What is taken over is held to the operator's limits like everything else. A slot
-    that was here and that the share has dropped had a cause to go: it stays away.
+    Takeovers are checked against the signed limits too. A slot that was here and that
+    the assignment removed for a valid cause is not added back.
     """
-    settled = law.standing.settled
+    settled = signed_limits.standing.settled
     places = {
-        slot: each for slot, each in share.places.items() if slot not in settled.others
+        slot: each
+        for slot, each in validated.places.items()
+        if slot not in settled.others
     }
-    refused = list(share.refused)
+    refused = list(validated.refused)
     for slot, term in sorted(settled.ours.items()):
         if slot in places:
             places[slot] = msgspec.structs.replace(places[slot], term=term)
         elif slot not in before:
-            place = _taken_over(slot, term, law)
-            problem = limits.beyond(place, law)
+            place = _taken_over(slot, term, signed_limits)
+            problem = limits.beyond(place, signed_limits)
             if problem is None:
                 places[slot] = place
             else:
                 refused.append(problem)
-    later = {slot: each for slot, each in share.later.items() if slot in places}
+    later = {slot: each for slot, each in validated.later.items() if slot in places}
     return Share(places=places, refused=tuple(refused), later=later)
 
 
-def taken_over(slots: Mapping[str, int], law: Law) -> tuple[ReplicaPlace, ...]:
-    """Return slots of others as places, in the terms they would be taken over in."""
-    return tuple(_taken_over(slot, term, law) for slot, term in slots.items())
+def taken_over(
+    slots: Mapping[str, int], signed_limits: Law
+) -> tuple[ReplicaPlace, ...]:
+    """Return other devices' slots as they would run here after a takeover."""
+    return tuple(_taken_over(slot, term, signed_limits) for slot, term in slots.items())
 
 
-def _taken_over(slot: str, term: int, law: Law) -> ReplicaPlace:
+def _taken_over(slot: str, term: int, signed_limits: Law) -> ReplicaPlace:
     name = deployment_of(slot)
-    newest, standing = law.deployments.get(name), law.standing
+    newest, status = signed_limits.deployments.get(name), signed_limits.standing
     version = 0
     if newest is not None:
-        had = standing.settled.versions.get(slot, 0)
+        last_revision = status.settled.versions.get(slot, 0)
         version = versions.taken_up(
-            newest, had, law.revisions, standing.staging, standing.name
+            newest, last_revision, signed_limits.revisions, status.staging, status.name
         )
     return ReplicaPlace(
         slot=slot,
@@ -125,74 +128,91 @@ def _taken_over(slot: str, term: int, law: Law) -> ReplicaPlace:
     )
 
 
-def _taken(lasting: Places, offered: Places, law: Law) -> Share:
-    """Return the offered places that are within limits; a refused one stays as held."""
-    taken: dict[str, ReplicaPlace] = {}
-    later: dict[str, ReplicaPlace] = {}
+def _accept_offered(valid: Places, offered: Places, signed_limits: Law) -> Share:
+    """Return the offered slots within limits; a refused one keeps its revision."""
+    accepted: dict[str, ReplicaPlace] = {}
+    deferred: dict[str, ReplicaPlace] = {}
     refused: list[Refused] = []
     for slot, place in sorted(offered.items()):
-        held = lasting.get(slot)
-        ruling = _ruling(place, held, law)
-        if isinstance(ruling, Refused):
-            refused.append(ruling)
-        elif ruling.is_later:
-            later[slot] = place
+        current = valid.get(slot)
+        decision = _check_offer(place, current, signed_limits)
+        if isinstance(decision, Refused):
+            refused.append(decision)
+        elif decision.is_later:
+            deferred[slot] = place
         else:
-            taken[slot] = place
-        if held is not None:
-            taken.setdefault(slot, held)
-    return Share(places=taken, refused=tuple(refused), later=later)
+            accepted[slot] = place
+        if current is not None:
+            accepted.setdefault(slot, current)
+    return Share(places=accepted, refused=tuple(refused), later=deferred)
 
 
-def _ruling(
-    place: ReplicaPlace, held: ReplicaPlace | None, law: Law
+def _check_offer(
+    place: ReplicaPlace, current: ReplicaPlace | None, signed_limits: Law
 ) -> Refused | versions.Ruling:
-    """Return whether the hub may put a version into a slot."""
-    newest, standing = law.deployments.get(place.deployment), law.standing
+    """Return whether the hub may put this revision into the slot."""
+    newest, status = (
+        signed_limits.deployments.get(place.deployment),
+        signed_limits.standing,
+    )
     if newest is None:
-        problem = f"no operator's deployment {place.deployment!r} is held"
+        problem = f"this device has no signed deployment {place.deployment!r}"
         return limits.refusal(place, problem)
-    ruling = versions.rule(place, held, newest, standing.staging, standing.name)
-    if ruling.problem:
-        return limits.refusal(place, ruling.problem)
-    if held is not None and held.version == place.version and not law.signed(place):
-        return ruling  # its document was lost: what runs is let be
-    return limits.beyond(place, law) or ruling
+    decision = versions.rule(place, current, newest, status.staging, status.name)
+    if decision.problem:
+        return limits.refusal(place, decision.problem)
+    if (
+        current is not None
+        and current.version == place.version
+        and not signed_limits.signed(place)
+    ):
+        return decision  # its document was lost, so leave it running
+    return limits.beyond(place, signed_limits) or decision
 
 
-def _kept(held: Places, law: Law) -> dict[str, ReplicaPlace]:
-    """Return the replicas that nothing the operator signed ends by itself."""
+def _still_valid(current: Places, signed_limits: Law) -> dict[str, ReplicaPlace]:
+    """Return the current slots that no signed document has ended."""
     return {
         slot: place
-        for slot, place in sorted(held.items())
-        if place.deployment in law.deployments  # no tombstone
-        and _is_within(place, law)
+        for slot, place in sorted(current.items())
+        if place.deployment in signed_limits.deployments  # no tombstone
+        and _is_within(place, signed_limits)
     }
 
 
-def _is_within(place: ReplicaPlace, law: Law) -> bool:
-    """Return whether a replica that runs is still within what was signed for it.
+def _is_within(place: ReplicaPlace, signed_limits: Law) -> bool:
+    """Return whether a running replica is still within its signed limits.
 
-    One of an older revision stays until the hub says where the newer one goes, but
-    only inside its own limits: relabelling a node does not wait for the hub.
+    An older revision stays until the hub assigns the newer one, but only within its own
+    limits: a label change takes effect without the hub.
     """
-    return law.signed(place) is None or limits.beyond(place, law) is None
+    return (
+        signed_limits.signed(place) is None
+        or limits.beyond(place, signed_limits) is None
+    )
 
 
-def _has_cause(place: ReplicaPlace, law: Law) -> bool:
+def _has_cause(place: ReplicaPlace, signed_limits: Law) -> bool:
     """Return whether the hub may move this replica away."""
-    newest = law.deployments[place.deployment]
+    newest = signed_limits.deployments[place.deployment]
     is_old = newest.version > place.version
-    is_drained = law.standing.scheduling == "drained"
-    is_spare = place.slot not in law.standing.planned and _is_extra(place, law)
-    return is_old or is_drained or is_spare or _is_undone(place, newest, law)
+    is_drained = signed_limits.standing.scheduling == "drained"
+    is_spare = place.slot not in signed_limits.standing.planned and _is_extra(
+        place, signed_limits
+    )
+    return (
+        is_old
+        or is_drained
+        or is_spare
+        or _is_dropped_by_rollback(place, newest, signed_limits)
+    )
 
 
 def _has_lost_service(
-    place: ReplicaPlace, present: Container[tuple[str, str]], law: Law
+    place: ReplicaPlace, present: Container[tuple[str, str]], signed_limits: Law
 ) -> bool:
     """Return whether a job shares a volume with services, none of them ``present``."""
-    signed = law.signed(place)
+    signed = signed_limits.signed(place)
     job = limits.workload_of(place, signed) if signed else None
     if signed is None or job is None or signed.together or slot_kinds.is_bound(job):
         return False
@@ -202,39 +222,41 @@ def _has_lost_service(
     )
 
 
-def _is_extra(place: ReplicaPlace, law: Law) -> bool:
-    signed = law.signed(place)
+def _is_extra(place: ReplicaPlace, signed_limits: Law) -> bool:
+    signed = signed_limits.signed(place)
     workload = limits.workload_of(place, signed) if signed else None
     return workload is not None and slot_kinds.is_extra(workload, place.slot)
 
 
-def _is_undone(place: ReplicaPlace, newest: Deployment, law: Law) -> bool:
-    """Return whether the version before, to which all go back, has no such slot here.
+def _is_dropped_by_rollback(
+    place: ReplicaPlace, newest: Deployment, signed_limits: Law
+) -> bool:
+    """Return whether a rollback removes this slot from the device.
 
-    It may ask for other sites or labels, too: then the slot goes where those are.
+    The rollback revision may have fewer replicas, or require other sites or labels.
     """
     back = msgspec.structs.replace(place, version=newest.fallback)
-    signed = law.signed(back) if newest.fallback else None
-    if signed is None or not law.standing.staging.has_failed(newest):
+    signed = signed_limits.signed(back) if newest.fallback else None
+    if signed is None or not signed_limits.standing.staging.has_failed(newest):
         return False
     workload = limits.workload_of(back, signed)
-    if workload is None or limits.slot_problem(back, workload, law.standing):
+    if workload is None or limits.slot_problem(back, workload, signed_limits.standing):
         return True
-    return limits.unsuitable(back, signed, law.standing) is not None
+    return limits.unsuitable(back, signed, signed_limits.standing) is not None
 
 
 def _takes_away(place: ReplicaPlace) -> Refused:
-    sentence = f"cannot give up {place.slot}: the hub's assignment names no cause"
+    sentence = f"cannot remove {place.slot}: no signed change allows the hub to do so"
     return Refused(reason="takes-away", problem=sentence, kind="assignment")
 
 
 def device_status(ledger: Ledger, me: str, name: str, facts: Facts) -> Standing:
     """Return the device's site, labels and scheduling state, from its trust ledger."""
-    node, word = ledger.nodes.get(me), ledger.word_on(me)
+    node, approval = ledger.nodes.get(me), ledger.word_on(me)
     return Standing(
         name=name,
-        site=word.site if word else "",
-        labels={**(word.labels if word else {}), **facts_labels(facts)},
+        site=approval.site if approval else "",
+        labels={**(approval.labels if approval else {}), **facts_labels(facts)},
         scheduling=node.scheduling if node else "active",
         is_ready=ledger.may_run(me),
         planned=frozenset(e.slot for e in (ledger.plan.slots if ledger.plan else ())),

@@ -1,8 +1,8 @@
-"""What this device runs from now on: one decision, from plain data.
+"""Computes the device's desired state, as a pure function.
 
-The operator's documents say what may run, the hub where, the site whose the slots that
-move are, and the trials which version is good here. Nothing is done or written here:
-`node.desired.agent` has the decision on disk before anybody acts on it.
+It combines the operator's documents (what may run), the hub's assignment (where),
+failover (who owns movable slots) and the bake time results (which revisions failed
+here). `node.desired.agent` saves the result before anything acts on it.
 """
 
 from collections.abc import Mapping
@@ -19,91 +19,91 @@ from node.rollout.permits import Change, needs_permit
 
 
 class SiteWord(Struct, frozen=True, kw_only=True):
-    """What the site says: whose slots are, what has to wait, which copies may stop."""
+    """The result of site coordination: slot owners, holds and update permits."""
 
     settled: Settled = field(default_factory=Settled)
     waits: Mapping[str, str] = field(default_factory=dict)
-    """What must not be started yet, and why."""
+    """Slot → why it must not start yet."""
     lapsed: frozenset[str] = frozenset()
-    """What must not run a moment longer."""
+    """Slots whose lease has lapsed; they must stop immediately."""
     standby: Mapping[str, int] = field(default_factory=dict)
-    """Slots of others that we may have to take over, each with its term then."""
+    """Other devices' slots that this one may take over, with the term it would use."""
     ended: Mapping[str, int] = field(default_factory=dict)
-    """Of jobs: what was over at their last holder."""
+    """For jobs: the last run that finished on the previous owner."""
     notes: Mapping[str, str] = field(default_factory=dict)
-    """Of ``strict`` jobs under a lease: which attempt was begun last, anywhere."""
+    """For ``strict`` jobs under a lease: the last attempt started on any device."""
     permits: frozenset[tuple[str, int]] = frozenset()
-    """Copies that may be stopped now, each with the version that replaces it."""
+    """Slots whose replica may be stopped now, each with its new revision."""
 
 
 class Beliefs(Struct, frozen=True, kw_only=True):
-    """What is known at one moment."""
+    """Everything that the desired state is computed from."""
 
     places: Places
-    """What runs here so far."""
+    """The slots currently assigned."""
     unreadable: Places
-    """What runs of deployments whose newest document is damaged: it is not ended."""
+    """Slots of deployments whose newest document is damaged; they keep running."""
     assignment: Assignment | None
     fallbacks: Fallbacks
     site: SiteWord
 
 
 class Decision(Struct, frozen=True, kw_only=True):
-    """What to run from now on."""
+    """The slots that this device should run, and the pending changes."""
 
     places: dict[str, ReplicaPlace]
     offered: frozenset[str]
-    """Slots that are ours by the hub's assignment, before the site had its word."""
+    """Slots assigned by the hub, before failover is applied."""
     given_up: frozenset[str]
-    """Slots that the site gave us and an operator's word takes away."""
+    """Slots that failover gave this device and that an operator has removed."""
     later: Places
-    """What slots change to when a window opens."""
+    """Revision changes that wait for their maintenance window."""
     switches: Places
-    """What slots change to by stopping a copy that neighbours count on."""
+    """Revision changes that stop a replica, and so need an update permit."""
     held_up: Places
-    """Those of them that the site did not allow yet: the copies run on."""
+    """The disruptive updates without a permit yet; the old replicas keep running."""
     refused: tuple[Refused, ...]
 
 
-def decide(beliefs: Beliefs) -> Decision:
-    """Return what this device runs, from everything it knows."""
-    law, site = beliefs.fallbacks.law, beliefs.site
-    share = assigned.share(beliefs.places, beliefs.assignment, law)
-    offered = frozenset(share.places)
-    given_up = frozenset(site.settled.ours) & beliefs.places.keys() - offered
-    share = assigned.moved(share, beliefs.places, law)
-    places = {**beliefs.unreadable, **share.places}
-    places = beliefs.fallbacks.settle(places, beliefs.places)
-    switches = {s: each for s, each in places.items() if _needs_permit(each, beliefs)}
-    held_up = {
+def decide(inputs: Beliefs) -> Decision:
+    """Compute the desired state."""
+    limits, site = inputs.fallbacks.law, inputs.site
+    validated = assigned.share(inputs.places, inputs.assignment, limits)
+    offered = frozenset(validated.places)
+    given_up = frozenset(site.settled.ours) & inputs.places.keys() - offered
+    validated = assigned.moved(validated, inputs.places, limits)
+    places = {**inputs.unreadable, **validated.places}
+    places = inputs.fallbacks.settle(places, inputs.places)
+    updates = {s: each for s, each in places.items() if _needs_permit(each, inputs)}
+    waiting = {
         slot: each
-        for slot, each in switches.items()
+        for slot, each in updates.items()
         if (slot, each.version) not in site.permits
     }
-    for slot, each in held_up.items():
-        running = beliefs.places[slot].version
+    for slot, each in waiting.items():
+        running = inputs.places[slot].version
         places[slot] = structs.replace(each, version=running)
     return Decision(
         places=places,
         offered=offered,
         given_up=given_up,
-        later=share.later,
-        switches=switches,
-        held_up=held_up,
-        refused=share.refused,
+        later=validated.later,
+        switches=updates,
+        held_up=waiting,
+        refused=validated.refused,
     )
 
 
-def _needs_permit(place: ReplicaPlace, beliefs: Beliefs) -> bool:
-    """Return whether a copy would be stopped that the neighbours count on."""
-    trials, law = beliefs.fallbacks.trials, beliefs.fallbacks.law
-    held = beliefs.places.get(place.slot)
+def _needs_permit(place: ReplicaPlace, inputs: Beliefs) -> bool:
+    """Return whether the change stops a replica under the site's disruption budget."""
+    trials, limits = inputs.fallbacks.trials, inputs.fallbacks.law
+    current = inputs.places.get(place.slot)
     change = Change(
         place=place,
-        held=held,
-        newest=law.deployments.get(place.deployment),
-        is_bad=held is not None and trials.is_bad(held.slot, held.version),
-        starts_first=wanted.starts_first(place, law.revisions),
-        is_beside=place in beside(beliefs.places, trials.book),
+        held=current,
+        newest=limits.deployments.get(place.deployment),
+        is_bad=current is not None and trials.is_bad(current.slot, current.version),
+        starts_first=wanted.starts_first(place, limits.revisions),
+        is_beside=place in beside(inputs.places, trials.book),
     )
     return needs_permit(change)

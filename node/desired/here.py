@@ -1,4 +1,4 @@
-"""What was seen last of the containers here: what other decisions rest on."""
+"""The last observed state of this device's containers, for use by other loops."""
 
 from msgspec import Struct
 
@@ -7,19 +7,19 @@ from node.containers.replica import Container
 
 
 class Here(Struct, frozen=True, kw_only=True):
-    """The work's last look; nothing, before its first one."""
+    """The reconciler's latest observation; empty before the first one."""
 
     containers: tuple[Container, ...] = ()
     images: frozenset[str] = frozenset()
     busy: frozenset[str] = frozenset()
-    """Slots that something is being done to, or whose outcome nobody saw yet."""
+    """Slots with an action in progress, or whose result has not been observed yet."""
     statuses: tuple[ReplicaStatus, ...] = ()
 
     def ended(self, slot: str) -> int:
-        """Return which run of a job is over, as in `ReplicaStatus`; 0 for none."""
+        """Return a job's last finished run (`ReplicaStatus.ended`), or 0."""
         return next((each.ended for each in self.statuses if each.slot == slot), 0)
 
     def serves(self, slot: str) -> int:
-        """Return the version in which a slot is healthy, 0 for none."""
+        """Return the revision that is healthy in a slot, or 0."""
         healthy = (e.version for e in self.statuses if e.slot == slot and e.healthy)
         return next(healthy, 0)

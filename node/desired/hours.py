@@ -1,6 +1,6 @@
-"""Which replicas rest now, because their hours are over.
+"""Pauses replicas outside the active hours in their manifest.
 
-With a clock that nobody set, all stays as it is.
+While the clock is not set, each replica stays in its current state.
 """
 
 from collections.abc import Iterable
@@ -23,22 +23,22 @@ def resting(
     *,
     has_clock: bool,
 ) -> tuple[Replica, ...]:
-    """Return these, and until when each rests; ``wall`` in seconds since the epoch."""
+    """Set each replica's pause reason; ``wall`` is seconds since the epoch."""
     return tuple(
         each
         if each.workload.hours is None
         else replace(
             each,
-            rests=_word(each.workload.hours, wall)
+            rests=_pause_reason(each.workload.hours, wall)
             if has_clock
-            else ("" if each.slot in running else "waits for a clock"),
+            else ("" if each.slot in running else "waiting for clock sync"),
         )
         for each in replicas
     )
 
 
 def changes_at(replicas: Iterable[Replica], wall: float) -> float | None:
-    """Return when one of them is to start or to stop next."""
+    """Return when the next of these replicas is due to start or stop."""
     times = [
         at
         for each in replicas
@@ -54,15 +54,15 @@ def _edges(window: Window, wall: float) -> tuple[float | None, float | None]:
     return windows.opens_next(window, wall), began and began + window.lasts
 
 
-def _word(hours: Hours, wall: float) -> str:
-    """Return why a replica does not run now, "" while it is to run."""
+def _pause_reason(hours: Hours, wall: float) -> str:
+    """Return why a replica is paused now, or "" during its active hours."""
     window = _window(hours)
     if windows.began_at(window, wall) is not None:
         return ""
     opens = windows.opens_next(window, wall)
     if opens is None:
-        return f"nobody here knows the zone {hours.zone}"
-    return f"rests until {schedule.local(opens, hours.zone)}"
+        return f"time zone {hours.zone} is not installed on this device"
+    return f"paused until {schedule.local(opens, hours.zone)}"
 
 
 def _window(hours: Hours) -> Window:

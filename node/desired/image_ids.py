@@ -1,7 +1,8 @@
-"""The IDs of images that were signed by their manifests alone, a small file.
+"""A small on-disk cache of image IDs, for images signed only by manifest digest.
 
-An operator signs no ID for an architecture that no device had yet. The manifest names
-it, so its first device asks the registry once. Where the file is lost, it asks again.
+An operator signs no image ID for an architecture that the fleet did not have yet. The
+first such device reads the ID from the manifest in the registry, and does so again if
+this file is lost.
 """
 
 from collections.abc import Iterable
@@ -17,15 +18,15 @@ from node.containers.replica import Replica
 from node.device import checksum
 
 FILE = "image-ids.json"
-IDS_MAX = 256  # as many as a device has images; the newest stay
-FILE_MAX = 64 * 1024  # bytes; a full one has half of it
+IDS_MAX = 256  # as many images as a device holds; the newest are kept
+FILE_MAX = 64 * 1024  # bytes; a full cache is half of this
 
 
 class ImageIds:
-    """What one device found out."""
+    """Maps manifest digests to image IDs."""
 
     def __init__(self, folder: Path) -> None:
-        """Read what was found out before; what is damaged counts as nothing."""
+        """Load the cache; a damaged file counts as empty."""
         self._path = folder / FILE
         self._ids: dict[str, str] = {}
         try:
@@ -35,20 +36,20 @@ class ImageIds:
             return
 
     def learn(self, manifest: str, image_id: str) -> None:
-        """Remember the ID that a manifest names; raise `StoreError` if only until then.
+        """Cache a manifest's image ID; raise `StoreError` if it cannot be saved.
 
-        Until the daemon ends it is known all the same.
+        The entry stays in memory even then.
         """
         others = [each for each in self._ids.items() if each[0] != manifest]
         self._ids = dict((*others, (manifest, image_id))[-IDS_MAX:])
         checksum.write(self._path, msgspec.json.encode(self._ids))
 
     def of(self, image_id: str) -> str:
-        """Return an image's ID, where its manifest's digest may stand for it."""
+        """Return the cached image ID for a manifest digest, or else the argument."""
         return self._ids.get(image_id, image_id)
 
     def told(self, replicas: Iterable[Replica]) -> tuple[Replica, ...]:
-        """Return replicas whose images have the IDs that are known."""
+        """Return the replicas with the cached image IDs filled in."""
         if not self._ids:
             return tuple(replicas)
         return tuple(

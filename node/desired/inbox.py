@@ -1,15 +1,15 @@
-"""What arrives from the hub, judged document by document.
+"""Verifies each document in a message from the hub.
 
-The broker and the hub may send anything, in any order, as often as they like. What
-comes out are accepted documents for the store and refusals counted by name.
-The ledger moves on in memory at once; the caller writes what was accepted before it
-acts, and reloads the ledger from disk if writing fails.
+The broker and the hub may send anything, in any order, any number of times. The result
+is the accepted documents, and refusals counted by reason. The trust ledger is updated
+in memory at once; the caller stores the documents before acting, and reloads the ledger
+if that fails.
 
-Reports of other devices are evidence for a rollout, with those who signed them: devices
-of any site, and their vouchers. These are believed for as long as the bundle is read,
-and are not kept: they would fill the disk of a device that is in many rollouts.
-A deployment older than the newest is refused as rolled back, but for the one that the
-newest names to go back to: it is handed on, and the ledger stays where it is.
+Other devices' reports are evidence for rollouts. They and their signers' member and
+voucher documents are trusted for one bundle only; storing them would fill the disk.
+
+An older deployment revision is refused, unless the newest revision names it as its
+rollback target. It is then stored without changing the ledger.
 """
 
 from collections import Counter
@@ -26,70 +26,72 @@ from edge.trust import Accepted, Head, Known, Ledger, Refused, Verdict, judge
 
 EVIDENCE = f"{envelope.TYPE_PREFIX}{documents.kind_of(Report)}.v".encode()
 PASSING: tuple[type[Document], ...] = (Report, Member, Voucher)
-"""Kinds that are believed for one bundle only, where it holds evidence."""
+"""Document kinds that are trusted only within a bundle that contains reports."""
 
 
 class Received(Struct, frozen=True, kw_only=True):
-    """One message's worth: what to store, what was held already, what was refused."""
+    """The documents of one message, sorted into new, already known and refused."""
 
     accepted: tuple[Accepted, ...] = ()
     known: tuple[Known, ...] = ()
     refused: tuple[Refused, ...] = ()
     ways_back: tuple[Accepted, ...] = ()
-    """Versions that the newest names to go back to: for the disk, not the ledger."""
+    """Older revisions needed for rollback; they are stored but not put in the ledger.
+    """
     evidence: tuple[Report, ...] = ()
-    """What neighbours say of themselves, signed by them; never stored."""
+    """Other devices' signed reports; never stored."""
 
 
 class Intake(Struct, kw_only=True):
-    """The gate of one device; ``refusals`` counts by ``kind: reason``."""
+    """Verifies incoming documents; ``refusals`` counts by ``kind: reason``."""
 
     ledger: Ledger
     refusals: Counter[str] = field(default_factory=Counter)
     private: Callable[[Document], Refused | None] = lambda _: None
-    """Returns why a new document must not count on this very device."""
+    """Returns a refusal if a new document is not allowed on this particular device."""
     impossible: dict[tuple[str, int], str] = field(default_factory=dict)
-    """Deployments and versions that do not count for that reason."""
+    """(Deployment, revision) → why that local check rejected it."""
 
     def receive(self, payload: bytes, now: float) -> Received:
-        """Judge every document of a bundle; ``now`` in seconds since the epoch."""
+        """Verify every document in a bundle; ``now`` is seconds since the epoch."""
         if not payload:
             return Received()  # a cleared retained topic
         try:
             envelopes = envelope.unbundle(payload)
         except WireError as error:
             return self._refuse(Refused(reason="malformed", problem=str(error)))
-        passing = PASSING if EVIDENCE in payload else ()
-        verdicts = list(self._judge_all(envelopes, now, passing))
+        transient = PASSING if EVIDENCE in payload else ()
+        verdicts = list(self._verify_all(envelopes, now, transient))
         refused = _noteworthy(verdicts)
         for each in refused:
             self.count(each)
         accepted = [each for each in verdicts if isinstance(each, Accepted)]
-        said = tuple(each.document for each in accepted)
-        older = [each for each in accepted if self._is_way_back(each.document)]
-        passing_by = [each for each in accepted if isinstance(each.document, passing)]
+        verified = tuple(each.document for each in accepted)
+        older = [each for each in accepted if self._is_rollback_target(each.document)]
+        unstored = [each for each in accepted if isinstance(each.document, transient)]
         return Received(
-            accepted=tuple(e for e in accepted if e not in (*older, *passing_by)),
+            accepted=tuple(e for e in accepted if e not in (*older, *unstored)),
             ways_back=tuple(older),
             known=tuple(
                 each
                 for each in verdicts
-                if isinstance(each, Known) and not isinstance(each.document, passing)
+                if isinstance(each, Known) and not isinstance(each.document, transient)
             ),
             refused=refused,
-            evidence=tuple(each for each in said if isinstance(each, Report)),
+            evidence=tuple(each for each in verified if isinstance(each, Report)),
         )
 
     def count(self, refused: Refused) -> None:
         """Count a refusal that was decided elsewhere (`node.desired.assigned`)."""
         self.refusals[f"{refused.kind or 'message'}: {refused.reason}"] += 1
 
-    def failed(self, known: Iterable[ReplicaStatus]) -> tuple[ReplicaStatus, ...]:
-        """Return what the hub assigned here and cannot run; ``known`` says the rest.
+    def failed(self, statuses: Iterable[ReplicaStatus]) -> tuple[ReplicaStatus, ...]:
+        """Return a failed status for each assigned replica that was rejected locally.
 
-        Nobody would learn why a document was refused that everybody else believes.
+        Slots already in ``statuses`` are skipped. Without this, the operator would not
+        learn why one device refuses a revision that all others accept.
         """
-        assignment, told = self.ledger.assignment, {each.slot for each in known}
+        assignment, reported = self.ledger.assignment, {each.slot for each in statuses}
         return tuple(
             ReplicaStatus(
                 slot=each.slot,
@@ -102,40 +104,40 @@ class Intake(Struct, kw_only=True):
             )
             for each in (assignment.replicas if assignment else ())
             if (each.deployment, each.version) in self.impossible
-            and each.slot not in told
+            and each.slot not in reported
         )
 
-    def _judge_all(
+    def _verify_all(
         self,
         envelopes: Iterable[bytes],
         now: float,
-        passing: tuple[type[Document], ...],
+        transient: tuple[type[Document], ...],
     ) -> Iterator[Verdict]:
-        """Yield verdicts; of kinds that are ``passing`` the ledger learns nothing."""
-        witnesses: Ledger | None = None
+        """Yield a verdict per document; ``transient`` kinds use a scratch ledger."""
+        scratch: Ledger | None = None
         for data in envelopes:
             verdict = judge(data, self.ledger, now)
-            if _is_one_of(verdict, passing):
-                witnesses = witnesses or _witnesses(self.ledger)
-                verdict = judge(data, witnesses, now)
-            verdict = self._unless_way_back(self._unless_welcome(verdict), data, now)
-            verdict = self._unless_private(verdict)
-            if isinstance(verdict, Accepted) and not self._is_way_back(
+            if _is_one_of(verdict, transient):
+                scratch = scratch or _scratch_ledger(self.ledger)
+                verdict = judge(data, scratch, now)
+            verdict = self._allow_rollback_target(self._check_kind(verdict), data, now)
+            verdict = self._check_locally(verdict)
+            if isinstance(verdict, Accepted) and not self._is_rollback_target(
                 verdict.document
             ):
-                is_passing = isinstance(verdict.document, passing)
-                (witnesses if witnesses and is_passing else self.ledger).record(verdict)
+                is_transient = isinstance(verdict.document, transient)
+                (scratch if scratch and is_transient else self.ledger).record(verdict)
             yield verdict
 
-    def _unless_welcome(self, verdict: Verdict) -> Verdict:
-        if isinstance(verdict, Refused) or self._is_welcome(verdict):
+    def _check_kind(self, verdict: Verdict) -> Verdict:
+        if isinstance(verdict, Refused) or self._is_allowed_kind(verdict):
             return verdict
         kind = documents.kind_of(type(verdict.document))
-        problem = f"a device takes no {kind} from outside"
+        problem = f"a device does not accept a {kind} from others"
         return Refused(reason="wrong-kind", problem=problem, kind=kind)
 
-    def _unless_private(self, verdict: Verdict) -> Verdict:
-        """What is known already goes on: this is asked once, when it is new."""
+    def _check_locally(self, verdict: Verdict) -> Verdict:
+        """Apply the local check to a new document; known ones are not checked again."""
         if not isinstance(verdict, Accepted):
             return verdict
         document = verdict.document
@@ -147,25 +149,29 @@ class Intake(Struct, kw_only=True):
         kind = documents.kind_of(type(document))
         return Refused(reason=refused.reason, problem=refused.problem, kind=kind)
 
-    def _unless_way_back(self, verdict: Verdict, data: bytes, now: float) -> Verdict:
-        """Judge a rolled-back deployment again, if it may be one to go back to."""
-        said = (verdict.kind, verdict.reason) if isinstance(verdict, Refused) else ()
-        if said != ("deployment", "rolled-back"):
+    def _allow_rollback_target(
+        self, verdict: Verdict, data: bytes, now: float
+    ) -> Verdict:
+        """Verify an outdated revision again, in case it is the rollback target."""
+        cause = (verdict.kind, verdict.reason) if isinstance(verdict, Refused) else ()
+        if cause != ("deployment", "rolled-back"):
             return verdict
-        again = judge(data, _before_ways_back(self.ledger), now)
-        is_named = isinstance(again, Accepted) and self._is_way_back(again.document)
+        again = judge(data, _ledger_before_rollbacks(self.ledger), now)
+        is_named = isinstance(again, Accepted) and self._is_rollback_target(
+            again.document
+        )
         return again if is_named else verdict
 
-    def _is_way_back(self, document: Document) -> bool:
-        """Return whether the newest version of a deployment names this one."""
+    def _is_rollback_target(self, document: Document) -> bool:
+        """Return whether a deployment's newest revision rolls back to this one."""
         if not isinstance(document, Deployment):
             return False
         newest = self.ledger.deployments.get(document.name)
         is_older = newest is not None and newest.version > document.version
         return newest is not None and is_older and newest.fallback == document.version
 
-    def _is_welcome(self, verdict: Accepted | Known) -> bool:
-        """Only the device itself says who it is, and how it is doing."""
+    def _is_allowed_kind(self, verdict: Accepted | Known) -> bool:
+        """Return False for this device's own reports and new memberships."""
         document = verdict.document
         if isinstance(document, Report):
             return document.device != self.ledger.me
@@ -178,8 +184,8 @@ class Intake(Struct, kw_only=True):
         return Received(refused=(refused,))
 
 
-def _witnesses(ledger: Ledger) -> Ledger:
-    """Return a ledger that believes the same and can learn of strangers."""
+def _scratch_ledger(ledger: Ledger) -> Ledger:
+    """Return a copy of the ledger in which other devices can be recorded."""
     uses = {voucher: set(devices) for voucher, devices in ledger.uses.items()}
     return replace(
         ledger,
@@ -191,14 +197,14 @@ def _witnesses(ledger: Ledger) -> Ledger:
     )
 
 
-def _before_ways_back(ledger: Ledger) -> Ledger:
-    """Return a ledger that held nothing newer than what it may go back to."""
+def _ledger_before_rollbacks(ledger: Ledger) -> Ledger:
+    """Return a copy of the ledger whose counters allow each rollback target."""
     heads = dict(ledger.heads)
-    for each in ledger.deployments.values():
-        head = ledger.head(each.stream)
-        if each.fallback and head is not None:
-            before = (each.fallback - 1,)
-            heads[each.stream] = Head(
+    for deployment in ledger.deployments.values():
+        head = ledger.head(deployment.stream)
+        if deployment.fallback and head is not None:
+            before = (deployment.fallback - 1,)
+            heads[deployment.stream] = Head(
                 counter=before, digest=head.digest, scope=head.scope
             )
     return replace(ledger, heads=heads)
@@ -211,19 +217,19 @@ def _is_one_of(verdict: Verdict, kinds: tuple[type[Document], ...]) -> bool:
 
 
 def _noteworthy(verdicts: Iterable[Verdict]) -> tuple[Refused, ...]:
-    """Return the refusals that mean something.
+    """Return the refusals worth reporting.
 
-    The trust topic carries the whole recent chain, for devices that are behind; to one
-    that has its end, the older links are no attack.
+    The trust topic carries the whole recent chain for devices that are behind. Its
+    older links are expected, and are not counted.
     """
-    seen = tuple(verdicts)
+    results = tuple(verdicts)
     has_newest = any(
         not isinstance(each, Refused) and isinstance(each.document, documents.Trust)
-        for each in seen
+        for each in results
     )
     return tuple(
         each
-        for each in seen
+        for each in results
         if isinstance(each, Refused)
         and not (has_newest and (each.kind, each.reason) == ("trust", "rolled-back"))
     )

@@ -1,8 +1,8 @@
-"""What a report says this device holds: what the hub need not send again.
+"""Lists the documents that a device has, so that the hub does not resend them.
 
-Other devices' documents are left out: a site of a hundred would triple every report.
-The plan stands for them. It is listed only while everything it rests on is here, so a
-hub that sees it missing sends it again with all of that.
+Other devices' documents are omitted: in a site of a hundred they would triple every
+report. The site plan represents them. It is listed only while all documents that it
+depends on are present; otherwise the hub resends it together with them.
 """
 
 from collections.abc import Set as AbstractSet
@@ -14,14 +14,16 @@ from edge.trust import Ledger
 
 
 def held(ledger: Ledger, missing: AbstractSet[str]) -> tuple[Held, ...]:
-    """Return the newest of every stream whose document is on this disk.
+    """Return the newest version of every stream that is stored on this device.
 
-    ``missing`` are streams whose counter is known and whose document is not.
+    ``missing`` are streams whose counter is known but whose document is lost.
     """
     return tuple(
         Held(stream=stream, version=head.counter[-1], digest=head.digest)
         for stream, head in sorted(ledger.heads.items())
-        if head.digest and stream not in missing and _is_told(stream, ledger, missing)
+        if head.digest
+        and stream not in missing
+        and _is_reported(stream, ledger, missing)
     )
 
 
@@ -35,14 +37,14 @@ def is_own(stream: str, ledger: Ledger) -> bool:
 
 
 def is_complete(plan: Plan, ledger: Ledger, missing: AbstractSet[str]) -> bool:
-    """Return whether everything a plan rests on is on this disk."""
-    works = {deployment_of(each.slot): each.version for each in plan.slots}
+    """Return whether all documents that a site plan depends on are stored."""
+    revisions = {deployment_of(each.slot): each.version for each in plan.slots}
     return all(is_here(each, ledger) for each in plan.members) and all(
-        _is_known(name, version, ledger, missing) for name, version in works.items()
+        _is_known(name, version, ledger, missing) for name, version in revisions.items()
     )
 
 
-def _is_told(stream: str, ledger: Ledger, missing: AbstractSet[str]) -> bool:
+def _is_reported(stream: str, ledger: Ledger, missing: AbstractSet[str]) -> bool:
     kind, _, site = stream.partition("/")
     if kind != "plan":
         return is_own(stream, ledger)
@@ -52,7 +54,7 @@ def _is_told(stream: str, ledger: Ledger, missing: AbstractSet[str]) -> bool:
 
 
 def is_here(member: SiteMember, ledger: Ledger) -> bool:
-    """Return whether a neighbour's documents are here; of a revoked one, none must."""
+    """Return whether a neighbour's documents are stored; a revoked one needs none."""
     enrolled, node = ledger.members.get(member.device), ledger.nodes.get(member.device)
     if ledger.is_revoked(member.device):
         return True
@@ -64,7 +66,7 @@ def is_here(member: SiteMember, ledger: Ledger) -> bool:
 def _is_known(
     name: str, version: int, ledger: Ledger, missing: AbstractSet[str]
 ) -> bool:
-    """Return whether a deployment is here, or was ended after the plan was made."""
+    """Return whether a deployment, or its later tombstone, is stored."""
     head = ledger.head(f"deployment/{name}")
-    is_here = head is not None and f"deployment/{name}" not in missing
-    return is_here and head is not None and head.counter >= (version,)
+    is_stored = head is not None and f"deployment/{name}" not in missing
+    return is_stored and head is not None and head.counter >= (version,)

@@ -1,9 +1,9 @@
-"""What the documents at hand say of this site, as mesh and placement need it.
+"""Derives the site's mesh roster and placement inputs from the stored documents.
 
-The hub's plan names who is there and where; who they are and what they may run is the
-operators' and the devices' own word, from documents this device judged itself. A site
-takes a turn every second or two, for months, and its documents change every few days:
-what follows from them alone is kept between turns.
+The hub's site plan lists the devices and their addresses. Their identities and limits
+come from operator and device documents that this device verified itself. The site loop
+runs every second or two while the documents change every few days, so the results are
+cached.
 """
 
 from collections.abc import Iterable, Iterator, Mapping
@@ -20,57 +20,57 @@ from netmesh.view import Roster, RosterEntry
 
 
 class Movable(Struct, frozen=True, kw_only=True):
-    """A slot that may move, with what runs in it."""
+    """A slot that can fail over, with its workload."""
 
     slot: Slot
     deployment: str
     version: int
     workload: Workload
     beside: tuple[Ask, ...] = ()
-    """What has to be on the same device."""
+    """Workloads that must run on the same device."""
     follows: tuple[str, ...] = ()
-    """Of a job: the services it shares a volume with. It goes only where one is."""
+    """For a job: the services it shares a volume with. It runs only next to one."""
 
     @property
     def ask(self) -> Ask:
-        """Return the question where it may be, with all that comes along."""
+        """Return the placement request for the slot and its co-located workloads."""
         own, others = self.workload, self.beside
         return Ask(deployment=self.deployment, workload=own, beside=others)
 
 
 def members(ledger: Ledger, plan: Plan | None) -> tuple[SiteMember, ...]:
-    """Return the plan's devices that are members by their own chain, not revoked."""
-    found = plan.members if plan else ()
+    """Return the plan's devices whose membership is verified and not revoked."""
+    listed = plan.members if plan else ()
     return tuple(
         each
-        for each in found
+        for each in listed
         if each.device in ledger.members and not ledger.is_revoked(each.device)
     )
 
 
 def roster(ledger: Ledger, plan: Plan | None, site: str, port: int) -> Roster:
-    """Return who belongs to the mesh of a site; ``port`` is everybody's UDP port."""
-    found: dict[str, RosterEntry] = {}
-    for each in members(ledger, plan):
-        member = ledger.members[each.device].member
-        found[each.device] = RosterEntry(
-            device=each.device,
+    """Return the members of a site's mesh; all use the same UDP ``port``."""
+    entries: dict[str, RosterEntry] = {}
+    for listed in members(ledger, plan):
+        member = ledger.members[listed.device].member
+        entries[listed.device] = RosterEntry(
+            device=listed.device,
             name=member.name,
             mesh=member.keys.mesh,
             sign=member.keys.sign,
-            addresses=((each.address, port),) if each.address else (),
+            addresses=((listed.address, port),) if listed.address else (),
         )
-    return Roster(site=site, members=dict(sorted(found.items())))
+    return Roster(site=site, members=dict(sorted(entries.items())))
 
 
 def nodes(ledger: Ledger, plan: Plan | None) -> dict[str, NodeView]:
-    """Return the site's devices as placement sees them, by device id."""
+    """Return the site's devices as placement input, by device ID."""
     return {each.device: _view(ledger, each) for each in members(ledger, plan)}
 
 
 def movable(ledger: Ledger, slots: Iterable[str]) -> dict[Slot, Movable]:
-    """Return what is in each of these slots, for those that may move."""
-    found: dict[Slot, Movable] = {}
+    """Return those of ``slots`` that can fail over, with their workloads."""
+    result: dict[Slot, Movable] = {}
     for slot in sorted(set(slots)):
         if SLOT.fullmatch(slot) is None:
             continue
@@ -78,7 +78,7 @@ def movable(ledger: Ledger, slots: Iterable[str]) -> dict[Slot, Movable]:
         for workload in deployment.workloads if deployment else ():
             if deployment and _moves(workload, slot):
                 copy = together.number(slot)
-                found[Slot(slot)] = Movable(
+                result[Slot(slot)] = Movable(
                     slot=Slot(slot),
                     deployment=deployment.name,
                     version=deployment.version,
@@ -86,17 +86,17 @@ def movable(ledger: Ledger, slots: Iterable[str]) -> dict[Slot, Movable]:
                     beside=together.ask(deployment, workload, copy=copy).beside,
                     follows=_followed(deployment, workload),
                 )
-    return found
+    return result
 
 
 def planned(plan: Plan | None) -> Mapping[Slot, tuple[str, int]]:
-    """Return who holds each slot by the hub's plan, and in which term."""
+    """Return each slot's owner and term in the hub's site plan."""
     slots = plan.slots if plan else ()
     return {Slot(each.slot): (each.device, each.term) for each in slots}
 
 
 def versions(plan: Plan | None) -> Mapping[Slot, int]:
-    """Return the revision of each slot by the hub's plan."""
+    """Return each slot's revision in the hub's site plan."""
     slots = plan.slots if plan else ()
     return {Slot(each.slot): each.version for each in slots}
 
@@ -115,11 +115,11 @@ def _moves(workload: Workload, slot: str) -> bool:
 
 
 def _view(ledger: Ledger, member: SiteMember) -> NodeView:
-    node, word = ledger.nodes.get(member.device), ledger.word_on(member.device)
-    labels = word.labels if word else {}
+    node, approval = ledger.nodes.get(member.device), ledger.word_on(member.device)
+    labels = approval.labels if approval else {}
     view = NodeView(
         name=NodeName(member.name),
-        site=SiteName(word.site if word else ""),
+        site=SiteName(approval.site if approval else ""),
         labels=dict(labels),
         scheduling=node.scheduling if node else "active",
         ready=ledger.may_run(member.device),
@@ -139,29 +139,32 @@ def _view(ledger: Ledger, member: SiteMember) -> NodeView:
 
 
 class Papers(Struct, kw_only=True):
-    """Kept while the ledger stands still; ``port`` is the mesh's UDP port."""
+    """The site's configuration, cached until the trust ledger changes.
+
+    ``port`` is the mesh's UDP port.
+    """
 
     ledger: Ledger
     port: int
     roster: Roster = field(default_factory=Roster)
-    """Who belongs to the site."""
+    """The members of the site's mesh."""
     nodes: Mapping[str, NodeView] = field(default_factory=dict)
-    """Its devices as placement sees them, by device id."""
+    """The site's devices as placement input, by device ID."""
     planned: Mapping[Slot, tuple[str, int]] = field(default_factory=dict)
-    """Who holds each slot by the hub's plan: device, term."""
+    """Slot → (owner, term) in the hub's site plan."""
     versions: Mapping[Slot, int] = field(default_factory=dict)
-    """The revision of each slot by the same plan."""
+    """Slot → revision in the site plan."""
     has_plan: bool = False
     listed: frozenset[str] = frozenset()
-    """Devices that it names and that are not revoked."""
+    """The devices in the site plan that are not revoked."""
     _revision: int = -1
     _known: dict[str, Movable | None] = field(default_factory=dict)
     _asked: frozenset[str] = frozenset()
     _movable: Mapping[Slot, Movable] = field(default_factory=dict)
-    """The answer to the question asked last: the same object while it is the same."""
+    """The cached result for `_asked`; its identity changes only with its content."""
 
     def read(self) -> None:
-        """Take in what changed since the last time."""
+        """Recompute the cached values if the trust ledger has changed."""
         ledger = self.ledger
         if ledger.revision == self._revision:
             return
@@ -178,42 +181,39 @@ class Papers(Struct, kw_only=True):
         self._revision = ledger.revision
 
     def movable(self, slots: Iterable[str]) -> Mapping[Slot, Movable]:
-        """Return what is in each of these slots, for those that may move.
-
-        And in those that share a device with them.
-        """
+        """Return those of ``slots`` that can fail over, plus their co-located slots."""
         self.read()
-        asked = frozenset(slots)
-        if asked != self._asked:
-            self._learn(asked)
-            joined = {*asked, *self._beside(asked)}
-            self._learn(joined)
-            found = ((Slot(slot), self._known[slot]) for slot in sorted(joined))
-            self._movable = {slot: each for slot, each in found if each is not None}
-            self._asked = asked
+        requested = frozenset(slots)
+        if requested != self._asked:
+            self._load(requested)
+            joined = {*requested, *self._co_located(requested)}
+            self._load(joined)
+            entries = ((Slot(slot), self._known[slot]) for slot in sorted(joined))
+            self._movable = {slot: each for slot, each in entries if each is not None}
+            self._asked = requested
         return self._movable
 
     def lasting(self, slots: Iterable[str]) -> Iterator[str]:
-        """Yield the slots that are there whether or not the hub names them."""
+        """Yield the movable slots that do not depend on autoscaling by the hub."""
         for slot in slots:
-            found = self.one(slot)
-            if found and not slot_kinds.is_extra(found.workload, slot):
+            entry = self.one(slot)
+            if entry and not slot_kinds.is_extra(entry.workload, slot):
                 yield slot
 
     def one(self, slot: str) -> Movable | None:
-        """Return what is in one slot, None if it may not move."""
+        """Return a slot's workload, or None if the slot cannot fail over."""
         self.read()
-        self._learn((slot,))
+        self._load((slot,))
         return self._known[slot]
 
-    def _beside(self, slots: Iterable[str]) -> Iterator[str]:
+    def _co_located(self, slots: Iterable[str]) -> Iterator[str]:
         """Yield the slots that share a device with these."""
         for slot in slots:
-            found = self._known[slot]
-            if found is not None and found.beside:
-                yield from (each for each, _ in together.slots(found.ask, found.slot))
+            entry = self._known[slot]
+            if entry is not None and entry.beside:
+                yield from (each for each, _ in together.slots(entry.ask, entry.slot))
 
-    def _learn(self, slots: Iterable[str]) -> None:
+    def _load(self, slots: Iterable[str]) -> None:
         new = [slot for slot in slots if slot not in self._known]
-        found = movable(self.ledger, new)
-        self._known.update({slot: found.get(Slot(slot)) for slot in new})
+        entries = movable(self.ledger, new)
+        self._known.update({slot: entries.get(Slot(slot)) for slot in new})

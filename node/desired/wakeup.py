@@ -1,4 +1,4 @@
-"""Rung by whoever thinks that something may have changed; the work answers it."""
+"""Wake-up events for the reconciler and for the loops that depend on it."""
 
 import asyncio
 
@@ -6,28 +6,28 @@ from msgspec import Struct, field
 
 
 class Bell(Struct):
-    """One flag with two strengths: plan again, or look at the containers first."""
+    """Wakes the reconciler, either to replan or to observe the containers first."""
 
     wants_look: bool = True
     site: asyncio.Event = field(default_factory=asyncio.Event)
-    """Set when the site should take a turn: documents or containers changed."""
+    """Wakes the failover loop: documents or containers changed."""
     traffic: asyncio.Event = field(default_factory=asyncio.Event)
-    """Set when another look was taken: connections may have to go elsewhere."""
+    """Wakes the traffic loop after an observation, to update its routing."""
     functions: asyncio.Event = field(default_factory=asyncio.Event)
-    """Set when another look was taken: functions may have come or gone."""
+    """Wakes the function triggers after an observation."""
     _event: asyncio.Event = field(default_factory=asyncio.Event)
 
     def look(self) -> None:
-        """Ask for a fresh look: containers or documents may have changed."""
+        """Wake the reconciler to observe: containers or documents may have changed."""
         self.wants_look = True
         self._event.set()
 
     def plan(self) -> None:
-        """Ask for a new plan on what was seen last: a probe has spoken."""
+        """Wake the reconciler to replan from its last observation, as after a probe."""
         self._event.set()
 
     async def wait(self, within: float) -> None:
-        """Return when rung; after ``within`` seconds of silence, want a look."""
+        """Wait to be woken; after that many seconds, request an observation."""
         try:
             async with asyncio.timeout(max(0.0, within)):
                 await self._event.wait()
@@ -35,5 +35,5 @@ class Bell(Struct):
             self.wants_look = True
 
     def answer(self) -> None:
-        """Begin a turn: what is rung from here on is for the next one."""
+        """Start a reconcile pass; later wake-ups apply to the next pass."""
         self._event.clear()

@@ -1,8 +1,8 @@
-"""From what this device may run to replicas: at which version, and what each waits for.
+"""Builds the desired replicas from the assigned slots and their signed revisions.
 
-The versions at hand are the newest, what runs, and the ways back. A replica whose
-secrets are not all here is not started: half a configuration is worse than none. One
-that runs keeps running while a newer version of a secret is on its way.
+A replica is not started until all its secrets have arrived, because a partial
+configuration is worse than none. A running replica keeps running while a newer version
+of a secret is on its way.
 """
 
 import hashlib
@@ -26,37 +26,36 @@ Revisions = Mapping[tuple[str, int], Deployment]
 def replicas(
     places: Iterable[ReplicaPlace],
     revisions: Revisions,
-    sealed: Mapping[str, int],
-    proved: Mapping[str, int] = MappingProxyType({}),
+    secret_versions: Mapping[str, int],
+    baked: Mapping[str, int] = MappingProxyType({}),
 ) -> tuple[Replica, ...]:
-    """Return what to run, in the order of slots.
+    """Return the replicas to run, sorted by slot.
 
-    ``revisions`` are the deployments kept on disk, ``sealed`` the versions of the
-    secrets this device can open, by full name, ``proved`` the version that has proved
-    itself in each slot. A place whose revision is not kept is left out: its container,
-    if any, is then not wanted by anyone.
+    ``revisions`` are the stored deployments, ``secret_versions`` the secrets that this
+    device can decrypt, and ``baked`` the revision that passed its bake time in each
+    slot. A slot whose revision is not stored is omitted.
     """
-    found = []
+    result = []
     for place in sorted(places, key=lambda each: each.slot):
         deployment = revisions.get((place.deployment, place.version))
         workload = workload_of(place, deployment) if deployment else None
         if deployment is not None and workload is not None:
-            replica = _replica(place, workload, sealed)
+            replica = _replica(place, workload, secret_versions)
             fills_volume = workload.run is not None and (
                 workload.name in volumes.filling_jobs(deployment.workloads)
             )
-            found.append(
+            result.append(
                 replace(
                     replica,
                     fills_volume=fills_volume,
                     ended=0 if fills_volume else replica.ended,
                     starts_first=starts_first(place, revisions),
-                    is_proved=proved.get(place.slot) == place.version,
+                    is_proved=baked.get(place.slot) == place.version,
                     issued_at=deployment.issued_at,
                     inputs=_steps_before(workload, deployment),
                 )
             )
-    return tuple(found)
+    return tuple(result)
 
 
 def _steps_before(workload: Workload, deployment: Deployment) -> tuple[str, ...]:
@@ -67,29 +66,29 @@ def _steps_before(workload: Workload, deployment: Deployment) -> tuple[str, ...]
     return tuple(each.workload for each in needs.jobs(workload, jobs))
 
 
-def configured(replicas: Iterable[Replica], standing: Standing) -> tuple[Replica, ...]:
-    """Return these with what this device puts in place of labels in their texts."""
-    own = {values.SITE: standing.site, values.NODE: standing.name}
-    given = {**dict(standing.labels), **own}
+def configured(replicas: Iterable[Replica], status: Standing) -> tuple[Replica, ...]:
+    """Replace label placeholders in the replicas with this device's values."""
+    own = {values.SITE: status.site, values.NODE: status.name}
+    labels = {**dict(status.labels), **own}
     return tuple(
-        _configured(each, given) if each.workload.values else each for each in replicas
+        _configured(each, labels) if each.workload.values else each for each in replicas
     )
 
 
-def _configured(replica: Replica, given: Mapping[str, str]) -> Replica:
-    """Return a replica with its values; without one, what runs is let be.
+def _configured(replica: Replica, labels: Mapping[str, str]) -> Replica:
+    """Substitute labels in one replica; if one is missing, make it wait.
 
-    Its place was judged by the same labels, so their document was damaged since.
+    Placement required these labels, so their document must have been damaged since.
     """
-    if lost := values.lacking(replica.workload, given):
-        return replace(replica, waits_for=f"this device lost its label {lost}")
-    return replace(replica, workload=values.configured(replica.workload, given))
+    if missing := values.lacking(replica.workload, labels):
+        return replace(replica, waits_for=f"this device's label {missing} is missing")
+    return replace(replica, workload=values.configured(replica.workload, labels))
 
 
 def elders(replicas: Iterable[Replica]) -> tuple[Replica, ...]:
-    """Return these as copies that run on beside the newer one of their slot.
+    """Mark the replicas as the old (blue) side of a blue-green rollout.
 
-    Work that ends has none: it would be done twice.
+    Jobs are dropped, because they would run twice.
     """
     return tuple(
         replace(each, is_elder=True, starts_first=False, is_proved=False)
@@ -101,19 +100,19 @@ def elders(replicas: Iterable[Replica]) -> tuple[Replica, ...]:
 def informed(
     replicas: Iterable[Replica], ended: Mapping[str, int], notes: Mapping[str, str]
 ) -> tuple[Replica, ...]:
-    """Return these with what others know of their jobs: what is over, what was begun.
+    """Add to each job what other devices have finished or started.
 
-    ``ended`` is by their last holders' word, ``notes`` by that of the voters.
+    ``ended`` comes from the previous owners, and ``notes`` from the voters.
     """
     return tuple(
-        _informed(each, ended.get(each.slot, 0), notes.get(each.slot))
+        _with_progress(each, ended.get(each.slot, 0), notes.get(each.slot))
         if each.workload.run
         else each
         for each in replicas
     )
 
 
-def _informed(job: Replica, ended: int, note: str | None) -> Replica:
+def _with_progress(job: Replica, ended: int, note: str | None) -> Replica:
     if job.fills_volume:  # it still waits for its lease, but only its own record counts
         return replace(job, note=None if note is None else "")
     return replace(job, ended=max(job.ended, ended), note=note)
@@ -122,7 +121,7 @@ def _informed(job: Replica, ended: int, note: str | None) -> Replica:
 def held_back(
     replicas: Iterable[Replica], waits: Mapping[str, str], lapsed: frozenset[str]
 ) -> tuple[Replica, ...]:
-    """Return what may run, each with what it has to wait for; ``lapsed`` may not."""
+    """Set each replica's wait reason, and drop those whose lease has lapsed."""
     return tuple(
         replace(each, waits_for=waits[each.slot])
         if each.slot in waits and not each.waits_for
@@ -138,7 +137,7 @@ def secret_names(deployment: str, workload: Workload) -> tuple[str, ...]:
 
 
 def starts_first(place: ReplicaPlace, revisions: Revisions) -> bool:
-    """Return whether a rollout is to run the new one beside the old one."""
+    """Return whether a rollout starts the new replica before stopping the old one."""
     deployment = revisions.get((place.deployment, place.version))
     workload = workload_of(place, deployment) if deployment else None
     if deployment is None or deployment.rollout is None or workload is None:
@@ -147,10 +146,10 @@ def starts_first(place: ReplicaPlace, revisions: Revisions) -> bool:
 
 
 def _replica(
-    place: ReplicaPlace, workload: Workload, sealed: Mapping[str, int]
+    place: ReplicaPlace, workload: Workload, secret_versions: Mapping[str, int]
 ) -> Replica:
     names = secret_names(place.deployment, workload)
-    missing = [name for name in names if name not in sealed]
+    missing = [name for name in names if name not in secret_versions]
     waits_for = f"waiting for secret {', '.join(missing)}" if missing else ""
     return Replica(
         slot=Slot(place.slot),
@@ -159,7 +158,7 @@ def _replica(
         workload=workload,
         term=place.term,
         ended=place.ended,
-        secrets=_digest({name: sealed.get(name, 0) for name in names}),
+        secrets=_digest({name: secret_versions.get(name, 0) for name in names}),
         waits_for=waits_for,
     )
 
@@ -167,28 +166,30 @@ def _replica(
 def _digest(versions: Mapping[str, int]) -> str:
     if not versions:
         return ""
-    spelled = ",".join(f"{name}={number}" for name, number in sorted(versions.items()))
-    return hashlib.sha256(spelled.encode()).hexdigest()
+    text = ",".join(f"{name}={number}" for name, number in sorted(versions.items()))
+    return hashlib.sha256(text.encode()).hexdigest()
 
 
 Key = tuple[str, int]
-"""A deployment's name and version."""
+"""A deployment's name and revision."""
 
 
 def at_hand(
     newest: Mapping[str, Deployment],
     used: Iterable[Key],
-    held: Mapping[Key, Deployment],
+    cached: Mapping[Key, Deployment],
     read: Callable[[str, int], Deployment | None],
 ) -> dict[Key, Deployment]:
-    """Return the newest of each deployment, those ``used``, and the ways back.
+    """Return each deployment's newest revision, those ``used``, and rollback targets.
 
-    What is not in ``held`` is read from the disk; what ``read`` lacks is left out.
+    Revisions not in ``cached`` are loaded with ``read``; missing ones are omitted.
     """
-    found = {(name, each.version): each for name, each in newest.items()}
-    back = [(name, each.fallback) for name, each in newest.items() if each.fallback]
-    for key in (*used, *back):
-        old = found.get(key) or held.get(key) or read(*key)
+    revisions = {(name, each.version): each for name, each in newest.items()}
+    rollbacks = [
+        (name, each.fallback) for name, each in newest.items() if each.fallback
+    ]
+    for key in (*used, *rollbacks):
+        old = revisions.get(key) or cached.get(key) or read(*key)
         if old is not None:
-            found[key] = old
-    return found
+            revisions[key] = old
+    return revisions
