@@ -1,1 +1,1 @@
-"""Open this to change which version may run here: limits, trial, way back."""
+"""Rollouts on the device: bake time, rollback, blue-green and disruption budgets."""

@@ -1,18 +1,18 @@
-"""The older copy of a slot, which a blue-green rollout leaves beside the newer one.
+"""Blue-green rollouts: tracks the old (blue) replica that runs next to the new one.
 
 Rules (docs/adr/0011-rollouts.md):
 
-- What served until now becomes the *elder* when a newer version is placed under a
-  blue-green rollout, and runs on. Where nothing ran before, it is the version to go
-  back to, so that a slot that was moved or taken over belongs to both sets.
-- It leaves `keep_for` after the newer version is promoted and proved here. One that has
-  left does not come back, whatever is said later.
-- Overtaken by a yet newer version, what was never promoted leaves and the elder stays;
-  what was promoted becomes the elder itself. So there are two of a slot at most.
+- When a newer revision is assigned, the serving one becomes blue and keeps running. If
+  nothing ran before, blue is the rollback revision, so a moved or taken-over slot has
+  both sides too.
+- Blue is removed `keep_for` seconds after the new revision is promoted and has passed
+  its bake time here. Once removed, it never returns.
+- If a third revision arrives, it replaces an unpromoted one and blue stays, while a
+  promoted one becomes blue. So a slot never has more than two replicas.
 
-Time is counted by CLOCK_BOOTTIME, so a wall clock that jumps changes nothing. After a
-boot that clock begins anew: at least what it shows has passed since, and what was
-written down before. So an elder may leave late, and never early.
+Time is measured with CLOCK_BOOTTIME, so wall clock jumps have no effect. After a
+reboot, only the saved time plus the uptime count. So blue may be removed late, but
+never early.
 """
 
 from collections.abc import Mapping
@@ -27,29 +27,29 @@ from edge.names import Counter, Seconds
 from edge.rollout import order, strategies
 
 NOTED_EVERY = 60.0
-"""Seconds counted between writes at least: the disk is flash."""
+"""Seconds between saves of the elapsed time, to limit flash wear."""
 NOTES = 8
-"""Writes while one is kept, however long that is."""
+"""Saves of the elapsed time during one `keep_for` period, however long it is."""
 
 
 class Elder(
     msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True,
     forbid_unknown_fields=True,
 ):  # fmt: skip
-    """What runs beside a version in one slot."""
+    """The stored state of the old (blue) replica in one slot."""
 
     beside: Counter
-    """The newer version."""
+    """The new (green) revision."""
     version: Counter = 0
-    """The older one; 0: it has left, or never was."""
+    """The blue revision; 0 if it was removed or never existed."""
     since: Seconds | None = None
-    """From when it is counted, by CLOCK_BOOTTIME; None until the switch."""
+    """The CLOCK_BOOTTIME of the last checkpoint; None until the promotion."""
     counted: Seconds = 0.0
-    """Seconds since the switch, up to ``since``."""
+    """Seconds between the promotion and ``since``."""
 
     @property
     def is_leaving(self) -> bool:
-        """Return whether the switch was made and it is kept only for a while."""
+        """Return whether green was promoted and the `keep_for` period is running."""
         return self.version > 0 and self.since is not None
 
 
@@ -58,20 +58,20 @@ Elders = Mapping[str, Elder]
 
 
 class Newcomer(Struct, frozen=True, kw_only=True):
-    """A version that is placed in a slot under a blue-green rollout."""
+    """A new (green) revision assigned to a slot in a blue-green rollout."""
 
     version: int
     held: int = 0
-    """The version that was in the slot until now, 0 for none."""
+    """The revision that was in the slot until now, or 0."""
     back: int = 0
-    """The version to go back to, 0 where it has no such place."""
+    """The rollback revision, or 0 if it cannot run in this slot."""
     is_promoted: bool = False
     was_promoted: bool = False
-    """Whether the version that was there until now is."""
+    """Whether the previous revision was promoted."""
 
 
 def has_elders(deployment: Deployment, workload: Workload) -> bool:
-    """Return whether a new copy of this workload leaves the old one beside it."""
+    """Return whether an update of this workload keeps the old replica running."""
     rollout = deployment.rollout
     if rollout is None or not deployment.fallback:
         return False
@@ -79,35 +79,42 @@ def has_elders(deployment: Deployment, workload: Workload) -> bool:
     return has_two_sets and not order.clash(workload, rollout)
 
 
-def beside(new: Newcomer, known: Elder | None) -> Elder:
-    """Return what runs beside a version; ``known`` is the slot's elder until now."""
-    if known is not None and known.beside == new.version:
-        return known
-    if new.held in {0, new.version}:
-        # Nothing ran here, or nobody remembers what did.
-        return Elder(beside=new.version, version=0 if new.is_promoted else new.back)
-    is_waiting = known is not None and known.version and known.since is None
-    if known and is_waiting and known.beside == new.held and not new.was_promoted:
-        return Elder(beside=new.version, version=known.version)
-    return Elder(beside=new.version, version=new.held)
+def beside(green: Newcomer, current: Elder | None) -> Elder:
+    """Return the blue replica for a green revision, given the slot's current one."""
+    if current is not None and current.beside == green.version:
+        return current
+    if green.held in {0, green.version}:
+        # Nothing ran here before, or the record of it is lost.
+        return Elder(
+            beside=green.version, version=0 if green.is_promoted else green.back
+        )
+    is_waiting = current is not None and current.version and current.since is None
+    if (
+        current
+        and is_waiting
+        and current.beside == green.held
+        and not green.was_promoted
+    ):
+        return Elder(beside=green.version, version=current.version)
+    return Elder(beside=green.version, version=green.held)
 
 
-def count(elder: Elder, keep_for: float, now: float) -> Elder:
-    """Return an elder after the switch, ``now`` by CLOCK_BOOTTIME."""
-    if elder.since is None:
-        elder = replace(elder, since=now)
-    elif elder.since > now:  # the device has booted
-        elder = replace(elder, since=0.0)
-    since = elder.since or 0.0
-    total = elder.counted + now - since
+def count(blue: Elder, keep_for: float, now: float) -> Elder:
+    """Advance the `keep_for` timer after the promotion; ``now`` is CLOCK_BOOTTIME."""
+    if blue.since is None:
+        blue = replace(blue, since=now)
+    elif blue.since > now:  # the device has rebooted
+        blue = replace(blue, since=0.0)
+    since = blue.since or 0.0
+    total = blue.counted + now - since
     if total >= keep_for:
-        return Elder(beside=elder.beside)
-    is_worth_noting = now - since >= max(NOTED_EVERY, keep_for / NOTES)
-    return replace(elder, since=now, counted=total) if is_worth_noting else elder
+        return Elder(beside=blue.beside)
+    is_checkpoint_due = now - since >= max(NOTED_EVERY, keep_for / NOTES)
+    return replace(blue, since=now, counted=total) if is_checkpoint_due else blue
 
 
-def leaves_at(elder: Elder, keep_for: float) -> float | None:
-    """Return when it leaves, by CLOCK_BOOTTIME; None while nobody knows."""
-    if not elder.version or elder.since is None:
+def leaves_at(blue: Elder, keep_for: float) -> float | None:
+    """Return the CLOCK_BOOTTIME at which blue is removed; None before promotion."""
+    if not blue.version or blue.since is None:
         return None
-    return elder.since + keep_for - elder.counted
+    return blue.since + keep_for - blue.counted

@@ -1,9 +1,8 @@
-"""What ends here again and again, and has no trial to judge it: told, and nothing more.
+"""Detects and reports crash loops in deployments without a ``[rollout]`` section.
 
-A version of a deployment without ``[rollout]`` goes nowhere else when it fails. Whoever
-watches the deploy still learns why, from the same kind of `Failure` that a trial ends
-with. It is advice for people, so it is only in memory: after a restart of the daemon
-the next ends tell again.
+Such a revision is not rolled back when it fails, but the operator still gets the same
+`Failure` report as after a failed bake time. The report is only informational, so it is
+kept in memory; after a daemon restart, further crashes produce it again.
 """
 
 from collections.abc import Iterable, Mapping
@@ -14,42 +13,41 @@ from edge.model import Failure
 from node.rollout.trial import Look
 
 ENDS_MAX = 3
-"""Ends or refusals in a row after which it is told; what waits for a slow dependency
-takes one or two."""
+"""Consecutive failures that count as a crash loop; a slow dependency causes 1 or 2."""
 
 
 class CrashLoops(Struct):
-    """The replicas that are in one, by slot."""
+    """The crash-looping replicas that were already reported, by slot."""
 
     known: dict[str, Failure] = field(default_factory=dict)
 
-    def look(self, looks: Iterable[Look]) -> Mapping[str, str]:
-        """Take in how replicas without a trial are doing; return who is to be told of.
+    def look(self, samples: Iterable[Look]) -> Mapping[str, str]:
+        """Return slot → reason for each crash loop that is not yet reported.
 
-        With the reason of each. What had a good run since, or is another version, is
-        forgotten: one that works for a moment between its ends is told of once.
+        A loop is forgotten after a stable run or a change of revision. A replica that
+        is briefly healthy between crashes is reported only once.
         """
-        seen = {each.slot: each for each in looks}
+        by_slot = {each.slot: each for each in samples}
         self.known = {
             slot: each
             for slot, each in self.known.items()
-            if slot in seen and _is_still(each, seen[slot])
+            if slot in by_slot and _is_still(each, by_slot[slot])
         }
         return {
             slot: look.reason
-            for slot, look in sorted(seen.items())
+            for slot, look in sorted(by_slot.items())
             if slot not in self.known and is_looping(look)
         }
 
     def add(self, failure: Failure) -> None:
-        """Remember one, with its last lines."""
+        """Record a reported crash loop, with its last log lines."""
         self.known[failure.slot] = failure
 
 
-def is_looping(look: Look) -> bool:
-    """Return whether a replica failed too often in a row to be called starting."""
-    return not look.is_healthy and look.in_a_row >= ENDS_MAX
+def is_looping(sample: Look) -> bool:
+    """Return whether a replica has failed too often in a row to count as starting."""
+    return not sample.is_healthy and sample.in_a_row >= ENDS_MAX
 
 
-def _is_still(known: Failure, look: Look) -> bool:
-    return known.version == look.version and look.in_a_row >= ENDS_MAX
+def _is_still(failure: Failure, sample: Look) -> bool:
+    return failure.version == sample.version and sample.in_a_row >= ENDS_MAX

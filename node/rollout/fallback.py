@@ -1,7 +1,7 @@
-"""What runs in a slot of ours when a version is bad here, and what runs beside it.
+"""Automatic rollback: chooses the revision to run when one fails on this device.
 
-Only what operators signed comes into question: the version a deployment names to go
-back to, what ran before, or the older set of a blue-green rollout.
+Only signed revisions qualify: the deployment's rollback target, the revision that ran
+before, or the old (blue) side of a blue-green rollout.
 """
 
 from collections.abc import Iterator, Mapping
@@ -17,109 +17,119 @@ from node.rollout.trial import NO_TERMS, Book, Terms, Trials
 
 
 def beside(places: Places, book: Book) -> tuple[ReplicaPlace, ...]:
-    """Return the places in which an older version runs on."""
-    known = book.elders
+    """Return the slots that have an old (blue) replica, with its revision."""
+    blues = book.elders
     return tuple(
-        structs.replace(each, version=known[slot].version)
+        structs.replace(each, version=blues[slot].version)
         for slot, each in places.items()
-        if slot in known and known[slot].version
-        if known[slot].beside == each.version
+        if slot in blues and blues[slot].version
+        if blues[slot].beside == each.version
     )
 
 
 def kept(places: Places, book: Book) -> tuple[ReplicaPlace, ...]:
-    """Return these places in the version before a trial, and in the one beside."""
-    way_back = (
+    """Return the slots with their previous revision and with their blue revision."""
+    previous = (
         structs.replace(each, version=book.before[slot])
         for slot, each in places.items()
         if slot in book.before
     )
-    return (*way_back, *beside(places, book))
+    return (*previous, *beside(places, book))
 
 
-def going_back(places: Places, held: Places, trials: Trials) -> dict[str, ReplicaPlace]:
-    """Return what is held, but for slots that leave a version which is bad here."""
+def going_back(
+    places: Places, current: Places, trials: Trials
+) -> dict[str, ReplicaPlace]:
+    """Return ``current`` with only those changes that leave a failed revision."""
     return {
         slot: places[slot]
         if slot in places and trials.is_bad(slot, place.version)
         else place
-        for slot, place in held.items()
+        for slot, place in current.items()
     }
 
 
 def is_promoted(controls: Mapping[str, Control], name: str, version: int) -> bool:
-    """Return whether an operator said that a version takes over."""
-    said = controls.get(name)
-    return said is not None and said.target == version and said.action == "promote"
+    """Return whether an operator has promoted a revision."""
+    control = controls.get(name)
+    return (
+        control is not None
+        and control.target == version
+        and control.action == "promote"
+    )
 
 
 class Fallbacks(Struct, frozen=True, kw_only=True):
-    """What follows from trials and documents for the slots of this device."""
+    """Decides rollbacks and blue replicas from bake time results and documents."""
 
     trials: Trials
     controls: Mapping[str, Control]
     law: Law
 
-    def settle(self, places: Places, held: Places) -> dict[str, ReplicaPlace]:
-        """Return the places with what runs instead of versions that are bad here."""
-        found = dict(places)
+    def settle(self, places: Places, current: Places) -> dict[str, ReplicaPlace]:
+        """Return the slots with each failed revision rolled back."""
+        result = dict(places)
         for slot, place in places.items():
             if not self.trials.is_bad(slot, place.version):
                 continue
-            before = held.get(slot)
+            before = current.get(slot)
             if before is not None and before.version < place.version:
-                found[slot] = structs.replace(place, version=before.version)
+                result[slot] = structs.replace(place, version=before.version)
             else:
-                found[slot] = self._way_back(place) or place
-        return found
+                result[slot] = self._rollback_target(place) or place
+        return result
 
     def terms(self, place: ReplicaPlace) -> Terms:
-        """Return what a version has to do to prove itself in its place."""
+        """Return what a revision must do to pass its bake time in a slot."""
         signed = self.law.revisions.get((place.deployment, place.version))
         if signed is None or signed.rollout is None:
             return NO_TERMS
-        return trial.terms_of(signed, has_way_back=self._way_back(place) is not None)
+        return trial.terms_of(
+            signed, has_way_back=self._rollback_target(place) is not None
+        )
 
     def older(self, places: Places) -> tuple[ReplicaPlace, ...]:
-        """Return what runs on beside these, still within what was signed for it."""
+        """Return the slots' blue replicas that are within their signed limits."""
         return tuple(
             each for each in beside(places, self.trials.book) if self._is_allowed(each)
         )
 
-    def elders(self, places: Places, held: Places) -> dict[str, Elder]:
-        """Return which version runs on beside each that is placed."""
-        found: dict[str, Elder] = {}
+    def elders(self, places: Places, current: Places) -> dict[str, Elder]:
+        """Return the blue replica of each slot that is in a blue-green rollout."""
+        blues: dict[str, Elder] = {}
         for slot, place in places.items():
-            known = self.trials.book.elders.get(slot)
-            if known is not None and known.beside == place.version:
-                found[slot] = known
+            blue = self.trials.book.elders.get(slot)
+            if blue is not None and blue.beside == place.version:
+                blues[slot] = blue
                 continue
             signed = self.law.deployments.get(place.deployment)
             workload = limits.workload_of(place, signed) if signed else None
             if signed is None or workload is None or signed.version != place.version:
                 continue
             if blue_green.has_elders(signed, workload):
-                was = held[slot].version if slot in held else 0
-                new = self._newcomer(place, was, signed.fallback)
-                found[slot] = blue_green.beside(new, known)
-        return found
+                previous = current[slot].version if slot in current else 0
+                green = self._green_revision(place, previous, signed.fallback)
+                blues[slot] = blue_green.beside(green, blue)
+        return blues
 
-    def _newcomer(self, place: ReplicaPlace, held: int, fallback: int) -> Newcomer:
+    def _green_revision(
+        self, place: ReplicaPlace, previous: int, fallback: int
+    ) -> Newcomer:
         signed_back = structs.replace(place, version=fallback)
         back = fallback if self._is_allowed(signed_back) else 0
         name = place.deployment
         return Newcomer(
             version=place.version,
-            held=held,
+            held=previous,
             back=back,
             is_promoted=is_promoted(self.controls, name, place.version),
-            # Only the newest word is known: what a later version goes back to was
-            # what served when it was signed.
-            was_promoted=back == held or is_promoted(self.controls, name, held),
+            # Only the newest promotion is known. But a revision's rollback target is
+            # the one that was serving when it was signed.
+            was_promoted=back == previous or is_promoted(self.controls, name, previous),
         )
 
-    def _way_back(self, place: ReplicaPlace) -> ReplicaPlace | None:
-        """Return the place in the version to go back to, None where there is none."""
+    def _rollback_target(self, place: ReplicaPlace) -> ReplicaPlace | None:
+        """Return the slot with the revision to roll back to, or None."""
         signed = self.law.revisions.get((place.deployment, place.version))
         if signed is None or not signed.fallback:
             return None
@@ -131,9 +141,9 @@ class Fallbacks(Struct, frozen=True, kw_only=True):
         return None
 
     def _candidates(self, place: ReplicaPlace, fallback: int) -> Iterator[int]:
-        """Yield what runs beside it, what was signed for that, and what ran before.
+        """Yield the blue revision, the signed rollback target and the previous one.
 
-        The last is for where the signed one is not here, or was bad here itself.
+        The last is used if the signed target is missing or has failed here too.
         """
         book = self.trials.book
         yield from (each.version for each in beside({place.slot: place}, book))
@@ -141,5 +151,5 @@ class Fallbacks(Struct, frozen=True, kw_only=True):
         yield book.before.get(place.slot, 0)
 
     def _is_allowed(self, place: ReplicaPlace) -> bool:
-        """Return whether the document of its very version is here and allows it."""
+        """Return whether the revision's document is stored and allows this slot."""
         return limits.beyond(place, self.law) is None

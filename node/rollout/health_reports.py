@@ -1,8 +1,8 @@
-"""What other devices say of versions, signed by them: evidence, kept in memory.
+"""Other devices' signed health reports about a revision, kept in memory.
 
-It came beside an assignment and lets this device change its version, or go back. Only
-the newest version of a deployment with a rollout is asked about. A device where a
-version was bad stays one: an older report of it, shown again, changes nothing.
+They arrive with an assignment and allow this device to update or to roll back. Only the
+newest revision of a deployment with a rollout is tracked. A reported failure is final:
+replaying that device's older report does not undo it.
 """
 
 from collections.abc import Iterable, Mapping
@@ -15,52 +15,56 @@ from edge.trust.evidence import BAD_MAX, PROOFS_MAX, Seen
 
 DEPLOYMENTS_MAX = 64
 DEVICES_MAX = 4 * (PROOFS_MAX + BAD_MAX)
-"""Kept for each version: what a hub sends at once, and what it sent before."""
+"""Per revision: enough for what a hub sends at once, plus earlier batches."""
 
 
 class Proofs(Struct):
-    """By deployment and version, what each device said; lost with the process."""
+    """Each device's reported result, by deployment and revision; not persisted."""
 
     kept: dict[tuple[str, int], dict[str, Seen]] = field(default_factory=dict)
 
     def take(
         self, reports: Iterable[Report], deployments: Mapping[str, Deployment]
     ) -> bool:
-        """Take in judged reports; return whether anything new was said.
+        """Record verified reports; return whether they contained anything new.
 
-        ``deployments`` are the newest ones held, by name.
+        ``deployments`` are the newest stored revisions, by name.
         """
-        asked = [
-            each for each in deployments.values() if each.rollout and each.fallback
+        tracked = [
+            deployment
+            for deployment in deployments.values()
+            if deployment.rollout and deployment.fallback
         ]
-        self._forget({(each.name, each.version) for each in asked})
+        self._forget({(deployment.name, deployment.version) for deployment in tracked})
         is_new = False
         for report in reports:
-            for each in asked:
-                said = evidence.seen(report, each.name, each.version)
-                if said is not None:
-                    is_new |= self._note((each.name, each.version), said)
+            for deployment in tracked:
+                result = evidence.seen(report, deployment.name, deployment.version)
+                if result is not None:
+                    is_new |= self._record(
+                        (deployment.name, deployment.version), result
+                    )
         return is_new
 
     def about(self, deployment: str, version: int) -> tuple[Seen, ...]:
-        """Return what was said of a version."""
+        """Return all devices' results for a revision."""
         return tuple(self.kept.get((deployment, version), {}).values())
 
     def is_bad(self, deployment: str, version: int) -> bool:
-        """Return whether a version failed on any of those devices."""
+        """Return whether any device reported the revision as failed."""
         return any(each.bad for each in self.about(deployment, version))
 
-    def _forget(self, asked: set[tuple[str, int]]) -> None:
-        self.kept = {key: each for key, each in self.kept.items() if key in asked}
+    def _forget(self, tracked: set[tuple[str, int]]) -> None:
+        self.kept = {key: each for key, each in self.kept.items() if key in tracked}
 
-    def _note(self, key: tuple[str, int], said: Seen) -> bool:
+    def _record(self, key: tuple[str, int], result: Seen) -> bool:
         if key not in self.kept and len(self.kept) >= DEPLOYMENTS_MAX:
             return False
-        known = self.kept.setdefault(key, {})
-        before = known.get(said.node)
-        if before == said or (before and before.bad):
+        by_node = self.kept.setdefault(key, {})
+        before = by_node.get(result.node)
+        if before == result or (before and before.bad):
             return False
-        if before is None and len(known) >= DEVICES_MAX:
+        if before is None and len(by_node) >= DEVICES_MAX:
             return False
-        known[said.node] = said
+        by_node[result.node] = result
         return True

@@ -1,7 +1,7 @@
-"""What operators signed for this device: whether a place may run here.
+"""Checks whether a slot may run here, under the limits that the operator signed.
 
-A place outside what was signed for its version (labels, sites, replica count) is
-refused. What follows for the slots of this device is `node.desired.assigned`'s.
+A slot outside its revision's labels, sites or replica count is refused.
+`node.desired.assigned` applies these checks to a whole assignment.
 """
 
 from collections.abc import Mapping
@@ -23,28 +23,28 @@ Places = Mapping[str, ReplicaPlace]
 
 
 class Settled(Struct, frozen=True, kw_only=True):
-    """Whose the slots that move are, as the site has settled it (`node.failover`)."""
+    """The owners of the movable slots, as decided by failover (`node.failover`)."""
 
     ours: Mapping[str, int] = field(default_factory=dict)
     """Slots of this device, with their terms."""
     others: frozenset[str] = frozenset()
     """Slots of other devices."""
     versions: Mapping[str, int] = field(default_factory=dict)
-    """The version each slot had where it ran before, as far as this device knows."""
+    """The revision that each slot last ran on its previous owner, if known."""
 
     @property
     def slots(self) -> frozenset[str]:
-        """Return all of them."""
+        """Return all slots, on this device or on others."""
         return self.others | self.ours.keys()
 
     def without(self, slots: AbstractSet[str]) -> Self:
-        """Return this without slots that an operator's word took away."""
+        """Return a copy without the given slots of this device."""
         ours = {slot: term for slot, term in self.ours.items() if slot not in slots}
         return replace(self, ours=ours)
 
 
 class Standing(Struct, frozen=True, kw_only=True):
-    """What operators said of this device; ``labels`` include its own facts."""
+    """The device's site, labels (facts included) and scheduling state."""
 
     name: str
     site: str
@@ -59,80 +59,80 @@ class Standing(Struct, frozen=True, kw_only=True):
 
 
 class Law(Struct, frozen=True, kw_only=True):
-    """What was signed, and whom it is applied to."""
+    """The signed deployments, and the device that they are checked against."""
 
     deployments: Mapping[str, Deployment]
-    """The newest of each, by name."""
+    """The newest revision of each deployment, by name."""
     standing: Standing
     revisions: Revisions
 
     def signed(self, place: ReplicaPlace) -> Deployment | None:
-        """Return the document of a place's very version, None if it is not held."""
+        """Return the document of a slot's exact revision, or None if it is missing."""
         newest = self.deployments.get(place.deployment)
         if newest is not None and newest.version == place.version:
             return newest
         return self.revisions.get((place.deployment, place.version))
 
 
-def beyond(place: ReplicaPlace, law: Law) -> Refused | None:
-    """Return how a place goes beyond what the operator signed for its version."""
-    signed = law.signed(place)
+def beyond(place: ReplicaPlace, limits: Law) -> Refused | None:
+    """Return a refusal if a slot exceeds its revision's signed limits, or else None."""
+    signed = limits.signed(place)
     if signed is None:
         about = f"revision {place.version} of deployment {place.deployment!r}"
-        return refusal(place, f"no operator's {about} is held")
+        return refusal(place, f"this device has no signed {about}")
     workload = workload_of(place, signed)
     if workload is None:
         return refusal(place, f"the deployment has no workload {place.workload!r}")
-    problem_with_slot = slot_problem(place, workload, law.standing)
+    problem_with_slot = slot_problem(place, workload, limits.standing)
     if problem_with_slot:
         return refusal(place, problem_with_slot)
-    return unsuitable(place, signed, law.standing)
+    return unsuitable(place, signed, limits.standing)
 
 
 def workload_of(place: ReplicaPlace, deployment: Deployment) -> Workload | None:
-    """Return the workload a place means."""
+    """Return a slot's workload in a deployment, or None if it has none."""
     for workload in deployment.workloads:
         if workload.name == place.workload:
             return workload
     return None
 
 
-def slot_problem(place: ReplicaPlace, workload: Workload, standing: Standing) -> str:
-    """Return why a workload has no such slot here, "" if it has."""
+def slot_problem(place: ReplicaPlace, workload: Workload, status: Standing) -> str:
+    """Return why the slot is invalid for this workload and device, or ""."""
     match = SLOT.fullmatch(place.slot)
     if match is None or (match["deployment"], match["workload"]) != (
         place.deployment,
         place.workload,
     ):
-        return "the slot is another workload's"
+        return "the slot belongs to another workload"
     if not slot_kinds.is_of(workload, place.slot):
         return f"the operator signed {slot_kinds.told(workload)}"
-    if match["node"] not in {None, standing.name}:
-        return "the slot is another node's"
-    if match["site"] not in {None, standing.site}:
-        return "the slot is another site's"
+    if match["node"] not in {None, status.name}:
+        return "the slot belongs to another node"
+    if match["site"] not in {None, status.site}:
+        return "the slot belongs to another site"
     return ""
 
 
 def unsuitable(
-    place: ReplicaPlace, signed: Deployment, standing: Standing
+    place: ReplicaPlace, signed: Deployment, status: Standing
 ) -> Refused | None:
-    """Return how this device is none that the operator signed for a workload.
+    """Return a refusal if the device's site or labels do not suit the workload.
 
-    Or for one that it may not be without.
+    The workloads that it must be co-located with are checked too.
     """
     workload = workload_of(place, signed)
-    for each in together.company(signed, workload) if workload else ():
+    for member in together.company(signed, workload) if workload else ():
         problem = placement.eligible(
-            each, site=SiteName(standing.site), labels=dict(standing.labels)
+            member, site=SiteName(status.site), labels=dict(status.labels)
         )
         if problem:
-            whose = "" if each is workload else f"{each.name}: "
-            return refusal(place, f"{whose}{problem}")
+            prefix = "" if member is workload else f"{member.name}: "
+            return refusal(place, f"{prefix}{problem}")
     return None
 
 
 def refusal(place: ReplicaPlace, problem: str) -> Refused:
-    """Return that the hub wanted more than the operator."""
+    """Return the refusal for an assignment that exceeds the signed limits."""
     sentence = f"cannot run {place.slot} as assigned: {problem}"
     return Refused(reason="out-of-limits", problem=sentence, kind="assignment")

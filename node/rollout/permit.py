@@ -1,20 +1,22 @@
-"""Who of a site may stop a copy to replace it: never more at once than was signed.
+"""A site-wide disruption budget: limits how many replicas update at the same time.
 
-One machine for each deployment on each device, after Raymond's distributed k-mutex
-("A distributed algorithm for multiple entry to a critical section", 1989), with
-replicas for weights:
+Each device runs one state machine per deployment. It follows Raymond's distributed
+k-mutex ("A distributed algorithm for multiple entry to a critical section", 1989),
+weighted by replicas:
 
-- Who wants to stop a copy says so by its intent and asks the neighbours. An answer says
-  how many replicas are down there, and promises that it stays so for a moment. Who does
-  not answer counts as missing with all it has, and so does who is not reached.
-- It may stop one more when all that is down or missing leaves room for it.
-- Whoever waits before us by lot gets our promise and returns its own; we answer nobody
-  who waits after us. While a promise of ours stands we stop nothing beyond it.
-- So the limit holds without a clock that two share, and over partitions. Times only
-  end it: a device that is gone, silent or not well for ``patience`` holds up nobody.
-- After a start nobody knows what it promised: it stops nothing for that long.
+- A device that wants to stop a replica gossips its intent and asks its neighbours. Each
+  reply states how many replicas are down there, and promises to stop no more for a few
+  seconds. All replicas of a silent or unreachable device count as down.
+- The device may stop its replica if the total that is down leaves room for it.
+- Waiting devices are ordered by a hash. A device gives its promise to those ahead of it
+  and releases theirs; it does not answer those behind it.
+- So the limit holds across partitions, without a shared clock. Timeouts only ensure
+  progress: a device that is down, silent or unhealthy for ``timeout`` seconds no longer
+  blocks the others.
+- After a restart, a device has forgotten its promises, so it stops nothing until they
+  have expired.
 
-Alone at a site nobody is asked.
+A device that is alone in its site asks no one.
 """
 
 from collections.abc import Iterable, Iterator, Mapping
@@ -27,76 +29,76 @@ from netmesh.view import NEVER
 from node.rollout.permit_messages import Answer, Ask, Intent, Message
 
 ANSWER_FOR = 3.0
-"""Seconds an answer counts, from the moment it was asked for."""
+"""Seconds that a reply is valid, counted from when the request was sent."""
 PROMISE_FOR = 4.0
-"""Seconds a promise stands, from the moment it was given: longer, so that it outlives
-the answer whatever the network did, on clocks that run unevenly."""
+"""Seconds that a promise binds; it outlasts the reply despite delay and clock drift."""
 ASK_FIRST, ASK_LAST = 0.3, 2.0
-"""Seconds between questions, at first and after a while."""
-RENEW_BEFORE = 1.5  # seconds before its end that an answer is asked for again
+"""Seconds between requests, which grow with the time spent waiting."""
+RENEW_BEFORE = 1.5  # seconds before expiry at which a reply is requested again
 QUIET_FOR = 3.0
-"""Seconds a device of which nobody said that it carries a replica may be silent; then
-it has none."""
+"""Seconds after which a silent device with no known replicas counts as having none."""
 UNKNOWN_FOR = 10.0
-"""Seconds after our start in which one that was never heard may still carry one: a
-site that lost its power boots within that."""
+"""Seconds after startup in which a never-seen device is assumed to have a replica.
+
+A site that lost power boots within this time.
+"""
 ONE = Limit(count=1)
 NAMED = 3  # neighbours named in a reason
 Mail = tuple[str, Message]
-"""The device it is for or from, and what it says."""
+"""The ID of the sending or receiving device, and the message."""
 
 
 class Other(Struct, frozen=True, kw_only=True):
-    """Another device of the site, as this one sees it."""
+    """Another device of the site, as the disruption budget sees it."""
 
     device: str
     name: str
     is_reached: bool = True
     since: float = NEVER
-    """Since when it is not reached; `NEVER`: it was not heard since our start."""
+    """When it became unreachable; `NEVER` if it was not seen since startup."""
     intent: Intent | None = None
     holds: int = 0
-    """Replicas that may move and are its own, by plan and claims."""
+    """The movable replicas that it owns, according to the site plan and claims."""
 
     @property
     def replicas(self) -> int:
-        """Return how many it is known to carry."""
+        """Return how many replicas it is known to run."""
         return self.holds + (self.intent.fixed if self.intent else 0)
 
     @property
     def is_waiting(self) -> bool:
-        """Return whether it waits to stop a copy."""
+        """Return whether it is waiting to stop a replica."""
         return self.is_reached and self.intent is not None and self.intent.ticket > 0
 
 
 class Moment(Struct, frozen=True, kw_only=True):
-    """All that bears on one deployment; only ``others`` costs something to find out."""
+    """The input for one deployment's budget; only ``others`` is costly to compute."""
 
     wants: bool = False
-    """Whether a copy here would be stopped now for a newer version."""
+    """Whether a local replica is ready to be stopped for a newer revision."""
     replicas: int = 1
     fixed: int = 0
-    """Of these, how many cannot move."""
+    """How many of the local replicas cannot fail over."""
     down: int = 0
-    """Replicas here that are not healthy or being replaced, but for the one above."""
+    """Local replicas that are unhealthy or updating, except the one to be stopped."""
     is_down: bool = False
-    """Whether that one is not healthy either."""
+    """Whether the replica to be stopped is already unhealthy."""
     others: Mapping[str, Other] = field(default_factory=dict)
     """By device id."""
     limit: Limit = ONE
     is_one_a_site: bool = False
     patience: float = 600.0
-    """Seconds after which a device that does not get there holds up nobody."""
+    """Seconds after which a stuck device no longer blocks the others."""
 
 
 class Turn(Struct, frozen=True, kw_only=True):
-    """What comes of it; whoever was granted a stop counts it as down from now on."""
+    """The result of one step; once a stop is granted, the replica counts as down."""
 
     is_granted: bool = False
     waits: str = ""
-    """Why not yet, a sentence."""
+    """Why the stop is not granted yet, as a message for users."""
     intent: Intent = field(default_factory=Intent)
-    """What to announce."""
+    """The intent to gossip."""
     messages: tuple[Mail, ...] = ()
     wake_at: float | None = None
 
@@ -106,10 +108,10 @@ class _Promise(Struct, frozen=True):
     taken: int
     until: float
     round: int
-    """Of our own questions when it was given."""
+    """Our own request round at the time of the promise."""
 
 
-class _Given(Struct, frozen=True):
+class _Reply(Struct, frozen=True):
     replicas: int
     taken: int
     until: float
@@ -117,7 +119,7 @@ class _Given(Struct, frozen=True):
 
 
 class _Weight(Struct, frozen=True):
-    """What one other device counts for, and why in a few words."""
+    """How much of the budget another device uses, and why."""
 
     name: str
     replicas: int
@@ -126,7 +128,7 @@ class _Weight(Struct, frozen=True):
 
 
 class Permit(Struct, kw_only=True):
-    """This device's part for one deployment; ``name`` is what its lot is drawn by."""
+    """This device's state machine for one deployment; ``name`` sets its priority."""
 
     deployment: str
     name: str
@@ -135,191 +137,191 @@ class Permit(Struct, kw_only=True):
     _issued: int = 0
     _round: int = 0
     _sent: dict[int, float] = field(default_factory=dict)
-    """Round → when it was sent, while its answers count."""
+    """Round → send time, for rounds whose replies are still valid."""
     _asks_at: float = NEVER
     _asking_since: float | None = None
-    _answers: dict[str, _Given] = field(default_factory=dict)
+    _answers: dict[str, _Reply] = field(default_factory=dict)
     _counts_from: dict[str, int] = field(default_factory=dict)
-    """Device → the first round whose answer counts: we gave way to it."""
+    """Device → first round whose reply counts, after we yielded to that device."""
     _promises: dict[str, _Promise] = field(default_factory=dict)
     _silent: dict[str, float] = field(default_factory=dict)
-    """Device → since when it does not answer."""
+    """Device → since when it has not replied."""
     _ahead: dict[str, float] = field(default_factory=dict)
-    """Device → since when it waits before us."""
+    """Device → since when it has been waiting ahead of us."""
 
-    def step(self, moment: Moment, mail: Iterable[Mail], now: float) -> Turn:
-        """Take in what came, and say whether one more copy may be stopped here."""
-        self._queue(moment, now)
-        messages = self._read(moment, mail, now)
-        taken = moment.down + moment.is_down
-        if not moment.wants:
-            intent = Intent(fixed=moment.fixed, down=taken)
+    def step(self, inputs: Moment, inbox: Iterable[Mail], now: float) -> Turn:
+        """Process received messages, and decide whether a replica may be stopped."""
+        self._queue(inputs, now)
+        messages = self._read(inputs, inbox, now)
+        taken = inputs.down + inputs.is_down
+        if not inputs.wants:
+            intent = Intent(fixed=inputs.fixed, down=taken)
             return Turn(intent=intent, messages=tuple(messages))
-        waits = self._problem(moment, now)
-        if not waits:
-            self._end()
-            intent = Intent(fixed=moment.fixed, down=moment.down + 1)
+        reason = self._problem(inputs, now)
+        if not reason:
+            self._leave_queue()
+            intent = Intent(fixed=inputs.fixed, down=inputs.down + 1)
             return Turn(is_granted=True, intent=intent, messages=tuple(messages))
-        messages += self._ask(moment, now)
+        messages += self._ask(inputs, now)
         return Turn(
-            waits=waits,
-            intent=Intent(fixed=moment.fixed, down=taken, ticket=self.ticket),
+            waits=reason,
+            intent=Intent(fixed=inputs.fixed, down=taken, ticket=self.ticket),
             messages=tuple(messages),
             wake_at=self._wake_at(now),
         )
 
     def is_idle(self, now: float) -> bool:
-        """Return whether nothing would be lost by forgetting this machine."""
+        """Return whether this state machine can be discarded without loss."""
         return not self.ticket and all(
             now >= each.until for each in self._promises.values()
         )
 
-    def _queue(self, moment: Moment, now: float) -> None:
-        """Take a new ticket when we begin to want, and drop it when we no longer do."""
-        if not moment.wants:
-            self._end()
+    def _queue(self, inputs: Moment, now: float) -> None:
+        """Take a ticket when an update becomes pending, and drop it when none is."""
+        if not inputs.wants:
+            self._leave_queue()
         elif not self.ticket:
-            # By the clock, so that no ticket of an earlier start comes back.
+            # Based on the clock, so tickets are not reused after a restart.
             self._issued = max(self._issued + 1, int(now * 1000))
             self.ticket = self._issued
-        before = {d: e for d, e in moment.others.items() if self._goes_first(e)}
-        self._ahead = {each: self._ahead.get(each, now) for each in sorted(before)}
+        ahead = {d: e for d, e in inputs.others.items() if self._goes_first(e)}
+        self._ahead = {each: self._ahead.get(each, now) for each in sorted(ahead)}
 
-    def _end(self) -> None:
-        """Leave the queue; what was answered to this ticket counts no more."""
+    def _leave_queue(self) -> None:
+        """Leave the queue, and discard the replies to this ticket."""
         self.ticket = 0
         self._asking_since = None
-        for each in (self._sent, self._answers, self._counts_from, self._silent):
-            each.clear()
+        for state in (self._sent, self._answers, self._counts_from, self._silent):
+            state.clear()
 
     def _goes_first(self, other: Other) -> bool:
         return bool(self.ticket) and other.is_waiting and self._is_before(other)
 
     def _is_before(self, other: Other) -> bool:
-        """Return whether another device's lot is smaller than ours."""
+        """Return whether another device is ahead of this one in the hash order."""
         theirs = waves.lot(self.deployment, other.name)
         ours = waves.lot(self.deployment, self.name)
         return (theirs, other.name) < (ours, self.name)
 
-    def _read(self, moment: Moment, mail: Iterable[Mail], now: float) -> list[Mail]:
+    def _read(self, inputs: Moment, inbox: Iterable[Mail], now: float) -> list[Mail]:
         answers: list[Mail] = []
-        for device, message in mail:
+        for device, message in inbox:
             if isinstance(message, Answer):
-                self._take(device, message)
+                self._record_reply(device, message)
                 continue
-            answer = self._answer(moment, device, message, now)
+            answer = self._answer(inputs, device, message, now)
             if answer is not None:
                 answers.append((device, answer))
         return answers
 
-    def _take(self, device: str, answer: Answer) -> None:
+    def _record_reply(self, device: str, answer: Answer) -> None:
         sent_at = self._sent.get(answer.round)
         is_ours = answer.ticket == self.ticket and sent_at is not None
         first = self._counts_from.get(device, 0)
-        held = self._answers.get(device)
-        is_newer = held is None or answer.round > held.round
+        previous = self._answers.get(device)
+        is_newer = previous is None or answer.round > previous.round
         if is_ours and sent_at is not None and answer.round >= first and is_newer:
-            self._answers[device] = _Given(
+            self._answers[device] = _Reply(
                 answer.replicas, answer.taken, sent_at + ANSWER_FOR, answer.round
             )
             self._silent.pop(device, None)
 
     def _answer(
-        self, moment: Moment, device: str, ask: Ask, now: float
+        self, inputs: Moment, device: str, ask: Ask, now: float
     ) -> Answer | None:
-        """Promise to stop nothing beyond what is down; None: it must wait for us.
+        """Promise to stop no more replicas; return None if the peer must wait for us.
 
-        Only an asker whose intent we see: its end tells us that the promise is over.
+        Only peers with a visible intent get a reply: withdrawing it ends the promise.
         """
-        other = moment.others.get(device)
+        other = inputs.others.get(device)
         if other is None or other.intent is None or other.intent.ticket != ask.ticket:
             return None
         if self.ticket and not self._is_before(other):
             return None
-        taken = moment.down + moment.is_down
+        taken = inputs.down + inputs.is_down
         until = now + PROMISE_FOR
         self._promises[device] = _Promise(ask.ticket, taken, until, self._round)
-        # It goes first: what it promised us it is free of from here on.
+        # The peer goes first, so it is released from its promise to us.
         self._answers.pop(device, None)
         self._counts_from[device] = self._round + 1
-        return Answer(self.deployment, ask.ticket, ask.round, moment.replicas, taken)
+        return Answer(self.deployment, ask.ticket, ask.round, inputs.replicas, taken)
 
-    def _problem(self, moment: Moment, now: float) -> str:
-        """Return why no copy may be stopped now, "" when one may."""
-        if not moment.others:
-            room = self._allowed(moment, moment.replicas)
-            own = f"{moment.down} other replicas here are not ready"
-            return f"waiting: {own}" if moment.down >= room else ""
+    def _problem(self, inputs: Moment, now: float) -> str:
+        """Return why no replica may be stopped now, or "" if one may."""
+        if not inputs.others:
+            allowed = self._allowed(inputs, inputs.replicas)
+            own = f"{inputs.down} other replicas here are not ready"
+            return f"waiting: {own}" if inputs.down >= allowed else ""
         if now < self.started_at + PROMISE_FOR:
-            return "waiting for neighbours: hearing them first"
-        owed = self._owed(moment, now)
-        weights = [self._weigh(each, moment, now) for each in _sorted(moment)]
-        replicas = moment.replicas + sum(each.replicas for each in weights)
-        taken = moment.down + sum(each.taken for each in weights)
-        # A copy that is down already is told as such: to replace it takes nothing more.
-        has_room = moment.is_down or taken < self._allowed(moment, replicas)
-        if not owed and has_room:
+            return "waiting for neighbours: just started"
+        promised = self._promised_to(inputs, now)
+        weights = [self._weigh(each, inputs, now) for each in _sorted(inputs)]
+        replicas = inputs.replicas + sum(each.replicas for each in weights)
+        taken = inputs.down + sum(each.taken for each in weights)
+        # A replica that is already down is already counted, so it can be replaced.
+        has_room = inputs.is_down or taken < self._allowed(inputs, replicas)
+        if not promised and has_room:
             return ""
-        first = [f"{_name(moment, each)} goes first" for each in owed]
-        told = [e for e in weights if e.taken and e.why]
-        return _sentence(first or [f"{each.name} {each.why}" for each in told])
+        first = [f"{_name(inputs, each)} goes first" for each in promised]
+        blocking = [e for e in weights if e.taken and e.why]
+        return _wait_reason(first or [f"{each.name} {each.why}" for each in blocking])
 
     @staticmethod
-    def _allowed(moment: Moment, replicas: int) -> int:
-        if moment.is_one_a_site:
+    def _allowed(inputs: Moment, replicas: int) -> int:
+        if inputs.is_one_a_site:
             return 1
-        return max(1, waves.allowed(moment.limit, replicas))
+        return max(1, waves.allowed(inputs.limit, replicas))
 
-    def _owed(self, moment: Moment, now: float) -> list[str]:
-        """Return whom we promised to stop nothing more."""
+    def _promised_to(self, inputs: Moment, now: float) -> list[str]:
+        """Return the devices to which we have promised to stop nothing more."""
         self._promises = {
             device: each
             for device, each in self._promises.items()
-            if not self._is_over(device, each, moment, now)
+            if not self._is_over(device, each, inputs, now)
         }
         return [
             device
             for device, each in sorted(self._promises.items())
-            if each.taken <= moment.down
+            if each.taken <= inputs.down
         ]
 
     def _is_over(
-        self, device: str, promise: _Promise, moment: Moment, now: float
+        self, device: str, promise: _Promise, inputs: Moment, now: float
     ) -> bool:
         if now >= promise.until:
             return True
-        other = moment.others.get(device)
-        # An intent we do not see (any more) says nothing: our mesh may be new.
+        other = inputs.others.get(device)
+        # A missing intent proves nothing: our mesh may have just restarted.
         if other is None or other.intent is None:
             return False
         if other.intent.ticket != promise.ticket:
             return True
-        # It answered a question that we asked after we promised: it gave way to us.
-        given = self._answers.get(device)
-        return given is not None and given.round > promise.round
+        # It replied to a request sent after our promise, so it has yielded to us.
+        reply = self._answers.get(device)
+        return reply is not None and reply.round > promise.round
 
-    def _weigh(self, other: Other, moment: Moment, now: float) -> _Weight:
-        given = self._answers.get(other.device)
+    def _weigh(self, other: Other, inputs: Moment, now: float) -> _Weight:
+        reply = self._answers.get(other.device)
         if not other.is_reached:
-            return self._missing(other, moment, now)
-        if given is not None and now < given.until:
-            return _Weight(other.name, given.replicas, given.taken, "is not ready")
-        return self._unanswered(other, moment, now)
+            return self._weigh_unreachable(other, inputs, now)
+        if reply is not None and now < reply.until:
+            return _Weight(other.name, reply.replicas, reply.taken, "is not ready")
+        return self._unanswered(other, inputs, now)
 
-    def _missing(self, other: Other, moment: Moment, now: float) -> _Weight:
-        """Return what a device counts for that is not reached: all it has, for long."""
-        is_unheard = other.since == NEVER
-        gone_for = now - (self.started_at if is_unheard else other.since)
-        count = 0 if gone_for >= moment.patience else other.replicas
-        if is_unheard and gone_for < UNKNOWN_FOR:
+    def _weigh_unreachable(self, other: Other, inputs: Moment, now: float) -> _Weight:
+        """Count all of an unreachable device's replicas as down, until the timeout."""
+        is_unseen = other.since == NEVER
+        gone_for = now - (self.started_at if is_unseen else other.since)
+        count = 0 if gone_for >= inputs.patience else other.replicas
+        if is_unseen and gone_for < UNKNOWN_FOR:
             count = max(1, count)
-        return _Weight(other.name, count, count, "is not reached")
+        return _Weight(other.name, count, count, "is unreachable")
 
-    def _unanswered(self, other: Other, moment: Moment, now: float) -> _Weight:
-        """Return what a device counts for that is there and says nothing (yet)."""
+    def _unanswered(self, other: Other, inputs: Moment, now: float) -> _Weight:
+        """Return the budget use of a reachable device that has not replied."""
         silent_for = now - self._silent.get(other.device, now)
         count = other.replicas or (1 if silent_for < QUIET_FOR else 0)
-        if silent_for >= moment.patience:
+        if silent_for >= inputs.patience:
             return _Weight(other.name, count, 0, "does not answer")
         if self._goes_first(other):
             return _Weight(other.name, count, count, "goes first")
@@ -328,9 +330,9 @@ class Permit(Struct, kw_only=True):
         why = "does not answer" if other.device in self._silent else ""
         return _Weight(other.name, count, count, why)
 
-    def _ask(self, moment: Moment, now: float) -> list[Mail]:
-        """Ask whoever must be asked, when it could be our turn and it is time to."""
-        if not self._is_our_turn(moment, now):
+    def _ask(self, inputs: Moment, now: float) -> list[Mail]:
+        """Return the requests to send, if it may be our turn and they are due."""
+        if not self._is_our_turn(inputs, now):
             self._asking_since = None
             self._silent.clear()
             return []
@@ -340,7 +342,7 @@ class Permit(Struct, kw_only=True):
             return []
         waited = now - self._asking_since
         self._asks_at = now + min(ASK_LAST, max(ASK_FIRST, waited / 4))
-        asked = [e.device for e in _reached(moment) if not self._is_fresh(e, now)]
+        asked = [e.device for e in _reached(inputs) if not self._is_fresh(e, now)]
         if not asked:
             return []
         self._round += 1
@@ -352,26 +354,26 @@ class Permit(Struct, kw_only=True):
         return [(device, ask) for device in asked]
 
     def _is_fresh(self, other: Other, now: float) -> bool:
-        given = self._answers.get(other.device)
-        return given is not None and now < given.until - RENEW_BEFORE
+        reply = self._answers.get(other.device)
+        return reply is not None and now < reply.until - RENEW_BEFORE
 
-    def _is_our_turn(self, moment: Moment, now: float) -> bool:
-        """Return whether nobody is before us and there could be room, by intents.
+    def _is_our_turn(self, inputs: Moment, now: float) -> bool:
+        """Return whether we are first in line and the intents leave room in the budget.
 
-        One that has waited before us for very long is no longer waited for.
+        A device that has been ahead of us for twice the timeout is ignored.
         """
-        long_ago = now - 2 * moment.patience
+        long_ago = now - 2 * inputs.patience
         if any(since > long_ago for since in self._ahead.values()):
             return False
-        taken, replicas = moment.down, moment.replicas
-        for each in _sorted(moment):
-            if each.is_reached:
-                taken += each.intent.down if each.intent else 0
-                replicas += each.replicas
+        taken, replicas = inputs.down, inputs.replicas
+        for peer in _sorted(inputs):
+            if peer.is_reached:
+                taken += peer.intent.down if peer.intent else 0
+                replicas += peer.replicas
             else:
-                missing = self._missing(each, moment, now)
+                missing = self._weigh_unreachable(peer, inputs, now)
                 taken, replicas = taken + missing.taken, replicas + missing.replicas
-        return taken < self._allowed(moment, replicas)
+        return taken < self._allowed(inputs, replicas)
 
     def _wake_at(self, now: float) -> float | None:
         times = [each.until for each in self._promises.values()]
@@ -381,20 +383,20 @@ class Permit(Struct, kw_only=True):
         return min((each for each in times if each > now), default=None)
 
 
-def _name(moment: Moment, device: str) -> str:
-    other = moment.others.get(device)
+def _name(inputs: Moment, device: str) -> str:
+    other = inputs.others.get(device)
     return other.name if other else device
 
 
-def _sorted(moment: Moment) -> list[Other]:
-    return [each for _, each in sorted(moment.others.items())]
+def _sorted(inputs: Moment) -> list[Other]:
+    return [each for _, each in sorted(inputs.others.items())]
 
 
-def _reached(moment: Moment) -> Iterator[Other]:
-    return (each for each in _sorted(moment) if each.is_reached)
+def _reached(inputs: Moment) -> Iterator[Other]:
+    return (each for each in _sorted(inputs) if each.is_reached)
 
 
-def _sentence(reasons: list[str]) -> str:
+def _wait_reason(reasons: list[str]) -> str:
     shown = reasons[:NAMED] or ["asking them"]
     more = len(reasons) - NAMED
     rest = [f"{more} more"] if more > 0 else []

@@ -1,20 +1,19 @@
-"""Which copies of this device may be stopped for a newer version, asked of its site.
+"""Update permits: which local replicas may be stopped for a newer revision.
 
-`node.rollout.permit` decides for one deployment; this keeps one such machine for each,
-tells it what is here and around, and follows what was granted: from then on the copy
-counts as down, until the slot is healthy at the version it should run.
+This module runs one `node.rollout.disruption_budget` per deployment and tracks its
+grants. A granted replica counts as down until its slot is healthy at the new revision.
 
-- One copy of a deployment waits here at a time; the next one asks anew.
-- A copy that is not well for as long as its rollout gives a device to get there no
-  longer counts: it holds up nobody for ever.
-- A grant that nobody makes use of is given back, and not asked for again at once.
+- Only one replica per deployment waits at a time.
+- A replica that stays unhealthy past its rollout's progress deadline stops counting, so
+  it cannot block the site forever.
+- An unused grant is released, and is not requested again immediately.
 
-Which changes ask at all:
+Not every change needs a permit:
 
-- A version that is bad here serves nobody: it goes at once.
-- On the way forth, what starts first stops nothing before the new one is healthy.
-- On the way back the newer one leaves first, whatever its order says
-  (`node.reconcile.next_step`), unless the version before runs beside it already.
+- A revision that failed here is not serving, so it is replaced at once.
+- A start-first update stops nothing until the new replica is healthy.
+- A rollback always stops the newer revision first (`node.reconcile.next_step`), so it
+  needs a permit unless the older one is already running next to it.
 """
 
 from collections import Counter
@@ -33,53 +32,53 @@ from node.rollout.permit import ONE, Mail, Moment, Other, Permit, Turn
 from node.rollout.permit_messages import Answer, Ask, Message
 
 PATIENCE = 600.0
-"""Seconds a device is waited for where no rollout says it: what one says by default."""
+"""Seconds to wait for a device if there is no rollout; a rollout's own default."""
 UNUSED_FOR = 10.0
-"""Seconds a grant waits to be made use of."""
+"""Seconds after which an unused grant is released."""
 UNUSED_AGAIN = 60.0
-"""Seconds until one that was not is asked for again."""
+"""Seconds before a released grant is requested again."""
 ASKING = "waiting for neighbours: asking them"
 REACHED = frozenset({"alive", "suspect"})
 
 
 class Copy(Struct, frozen=True, kw_only=True):
-    """One slot of this device."""
+    """The update state of one slot on this device."""
 
     deployment: str
     version: int
-    """That it should run now."""
+    """The revision that it should run now."""
     serves: int = 0
-    """The version at which it is healthy, 0 for none."""
+    """The revision that is healthy, or 0."""
     can_move: bool = False
     """Whether neighbours may take it over."""
 
     @property
     def is_well(self) -> bool:
-        """Return whether it is healthy as what it should be."""
+        """Return whether it is healthy at the revision that it should run."""
         return self.serves == self.version
 
 
 class Around(Struct, frozen=True, kw_only=True):
-    """Everything that one step looks at."""
+    """The local replicas and the site's state, as input for one step."""
 
     copies: Mapping[Slot, Copy]
     roster: Roster
     view: View
     owners: Mapping[Slot, str] = field(default_factory=dict)
-    """Who holds each slot that may move: device id."""
+    """Movable slot → its owner's device ID."""
     rollouts: Mapping[str, Rollout | None] = field(default_factory=dict)
-    """Of the newest deployments held, by name."""
+    """The rollout settings of each deployment's newest revision, by name."""
 
 
 class Permitted(Struct, frozen=True, kw_only=True):
-    """What may be stopped, and what to say; nothing here was done yet."""
+    """The granted permits and the messages to send; the caller acts on them."""
 
     granted: Mapping[Slot, int] = field(default_factory=dict)
-    """Slots whose copy may be stopped, for which version."""
+    """Slot → the revision for which its replica may be stopped."""
     waits: Mapping[Slot, str] = field(default_factory=dict)
-    """Slots whose copy must run on, and why."""
+    """Slot → why its replica must keep running."""
     intents: Mapping[str, bytes] = field(default_factory=dict)
-    """Rumours that should be announced, by key."""
+    """Gossip entries to publish, by key."""
     messages: tuple[Mail, ...] = ()
     wake_at: float | None = None
 
@@ -91,84 +90,87 @@ class _Grant(Struct, frozen=True):
 
 
 class Switches(Struct, kw_only=True):
-    """All of one device; ``name`` is its node name, ``me`` its device id."""
+    """All update permits of one device; ``me`` is its ID, ``name`` its node name."""
 
     me: str
     name: str
     started_at: float
     outcome: Permitted = field(default_factory=Permitted)
     _wants: Mapping[Slot, int] = field(default_factory=dict)
-    _permits: dict[str, Permit] = field(default_factory=dict)
+    _budgets: dict[str, Permit] = field(default_factory=dict)
     _granted: dict[Slot, _Grant] = field(default_factory=dict)
     _down_since: dict[Slot, float] = field(default_factory=dict)
     _not_before: dict[Slot, float] = field(default_factory=dict)
 
-    def want(self, wants: Mapping[Slot, int]) -> bool:
-        """Hear which copies would be stopped now, and for which version: all of them.
+    def want(self, pending: Mapping[Slot, int]) -> bool:
+        """Set all pending updates (slot → revision); return whether they changed."""
+        has_changed = dict(pending) != self._wants
+        self._wants = dict(pending)
+        return has_changed
 
-        Returns whether that is news.
-        """
-        is_news = dict(wants) != self._wants
-        self._wants = dict(wants)
-        return is_news
-
-    def step(self, around: Around, mail: Iterable[Mail], now: float) -> Permitted:
-        """Take in what came; say what may be stopped, and what to tell neighbours."""
-        self._follow(around, now)
-        letters = _sorted_by_deployment(mail)
-        turns = {
-            name: self._turn(name, around, letters.get(name, []), now)
-            for name in self._concerned(around, letters)
+    def step(self, inputs: Around, inbox: Iterable[Mail], now: float) -> Permitted:
+        """Process received messages; return the permits and the messages to send."""
+        self._track_grants(inputs, now)
+        by_deployment = _sorted_by_deployment(inbox)
+        decisions = {
+            name: self._step_budget(name, inputs, by_deployment.get(name, []), now)
+            for name in self._concerned(inputs, by_deployment)
         }
         waits: dict[Slot, str] = {}
-        for name, turn in turns.items():
-            slot = self._next(name, around)
-            if slot is not None and turn.is_granted:
+        for name, decision in decisions.items():
+            slot = self._next(name, inputs)
+            if slot is not None and decision.is_granted:
                 self._granted[slot] = _Grant(self._wants[slot], now)
             elif slot is not None:
-                waits[slot] = turn.waits
+                waits[slot] = decision.waits
         self.outcome = Permitted(
             granted={slot: each.version for slot, each in self._granted.items()},
             waits=waits,
             intents={
-                permit_messages.key(name): permit_messages.encode(turns[name].intent)
-                for name in turns
-                if self._is_told(name, around)
+                permit_messages.key(name): permit_messages.encode(
+                    decisions[name].intent
+                )
+                for name in decisions
+                if self._is_announced(name, inputs)
             },
-            messages=tuple(m for turn in turns.values() for m in turn.messages),
-            wake_at=min((t.wake_at for t in turns.values() if t.wake_at), default=None),
+            messages=tuple(
+                m for decision in decisions.values() for m in decision.messages
+            ),
+            wake_at=min(
+                (t.wake_at for t in decisions.values() if t.wake_at), default=None
+            ),
         )
         return self.outcome
 
-    def _follow(self, around: Around, now: float) -> None:
-        """See what became of what was granted, and who is well."""
-        copies = around.copies
+    def _track_grants(self, inputs: Around, now: float) -> None:
+        """Release finished grants, and note which replicas are down."""
+        replicas = inputs.copies
         for slot, grant in list(self._granted.items()):
-            left = self._still(slot, grant, around, now)
-            if left is None:
+            remaining = self._renew_grant(slot, grant, inputs, now)
+            if remaining is None:
                 del self._granted[slot]
             else:
-                self._granted[slot] = left
-        down = [slot for slot, each in copies.items() if not each.is_well]
+                self._granted[slot] = remaining
+        down = [slot for slot, each in replicas.items() if not each.is_well]
         self._down_since = {slot: self._down_since.get(slot, now) for slot in down}
         self._not_before = {s: t for s, t in self._not_before.items() if now < t}
 
-    def _still(
-        self, slot: Slot, grant: _Grant, around: Around, now: float
+    def _renew_grant(
+        self, slot: Slot, grant: _Grant, inputs: Around, now: float
     ) -> _Grant | None:
-        """Return the grant if the copy still counts as stopped by it."""
-        copy = around.copies.get(slot)
-        if copy is None:
+        """Return the grant while its replica still counts as down, or else None."""
+        replica = inputs.copies.get(slot)
+        if replica is None:
             return None
-        if copy.version == grant.version:
+        if replica.version == grant.version:
             grant = replace(grant, is_used=True)
         wanted = self._wants.get(slot, grant.version)
-        if grant.is_used and not copy.is_well and wanted != grant.version:
-            # Overtaken while it is down: the newer version takes nothing more.
+        if grant.is_used and not replica.is_well and wanted != grant.version:
+            # A newer revision arrived while it is down; that needs no extra budget.
             grant = replace(grant, version=wanted)
         if grant.is_used:
-            is_late = now - grant.at >= _patience(copy.deployment, around)
-            return None if copy.is_well or is_late else grant
+            is_late = now - grant.at >= _timeout(replica.deployment, inputs)
+            return None if replica.is_well or is_late else grant
         if self._wants.get(slot) != grant.version:
             return None
         if now - grant.at < UNUSED_FOR:
@@ -177,48 +179,52 @@ class Switches(Struct, kw_only=True):
         return None
 
     def _concerned(
-        self, around: Around, letters: Mapping[str, list[Mail]]
+        self, inputs: Around, by_deployment: Mapping[str, list[Mail]]
     ) -> list[str]:
-        """Return the deployments there is something to say or to decide about."""
-        told = {
+        """Return the deployments that need an intent or a decision."""
+        announced = {
             each.deployment
-            for each in around.copies.values()
-            if self._is_told(each.deployment, around)
+            for each in inputs.copies.values()
+            if self._is_announced(each.deployment, inputs)
         }
-        return sorted({*told, *letters, *self._permits})
+        return sorted({*announced, *by_deployment, *self._budgets})
 
-    def _is_told(self, name: str, around: Around) -> bool:
-        """Return whether neighbours should know what we have of a deployment."""
-        if not _carries(name, around):
+    def _is_announced(self, name: str, inputs: Around) -> bool:
+        """Return whether to gossip an intent for a deployment."""
+        if not _carries(name, inputs):
             return False
         key = permit_messages.key(name)
-        is_asked = any(key in said for said in around.view.rumours.values())
+        is_asked = any(key in entries for entries in inputs.view.rumours.values())
         is_wanted = any(deployment_of(slot) == name for slot in self._wants)
-        return is_asked or is_wanted or around.rollouts.get(name) is not None
+        return is_asked or is_wanted or inputs.rollouts.get(name) is not None
 
-    def _turn(self, name: str, around: Around, mail: list[Mail], now: float) -> Turn:
-        if name not in around.rollouts and not _carries(name, around):
-            return Turn(messages=tuple(_has_nothing(mail)))
-        permit = self._permits.get(name) or Permit(
+    def _step_budget(
+        self, name: str, inputs: Around, inbox: list[Mail], now: float
+    ) -> Turn:
+        if name not in inputs.rollouts and not _carries(name, inputs):
+            return Turn(messages=tuple(_empty_replies(inbox)))
+        budget = self._budgets.get(name) or Permit(
             deployment=name, name=self.name, started_at=self.started_at
         )
-        turn = permit.step(self._moment(name, around, bool(mail), now), mail, now)
-        self._permits[name] = permit
-        if permit.is_idle(now) and not _carries(name, around):
-            del self._permits[name]
-        return turn
+        decision = budget.step(
+            self._budget_input(name, inputs, bool(inbox), now), inbox, now
+        )
+        self._budgets[name] = budget
+        if budget.is_idle(now) and not _carries(name, inputs):
+            del self._budgets[name]
+        return decision
 
-    def _moment(self, name: str, around: Around, is_asked: bool, now: float) -> Moment:
-        own = {s: c for s, c in around.copies.items() if c.deployment == name}
-        slot = self._next(name, around)
-        patience = _patience(name, around)
+    def _budget_input(
+        self, name: str, inputs: Around, is_asked: bool, now: float
+    ) -> Moment:
+        own = {s: c for s, c in inputs.copies.items() if c.deployment == name}
+        slot = self._next(name, inputs)
+        timeout = _timeout(name, inputs)
         since = {each: self._down_since.get(each, NEVER) for each in own}
         down = {
-            each
-            for each in own
-            if each in self._granted or now - since[each] < patience
+            each for each in own if each in self._granted or now - since[each] < timeout
         }
-        rollout = around.rollouts.get(name)
+        rollout = inputs.rollouts.get(name)
         needs_others = is_asked or slot is not None
         return Moment(
             wants=slot is not None,
@@ -226,45 +232,45 @@ class Switches(Struct, kw_only=True):
             fixed=sum(not each.can_move for each in own.values()),
             down=len(down - {slot}),
             is_down=slot in down,
-            others=_others(self.me, name, around) if needs_others else {},
+            others=_others(self.me, name, inputs) if needs_others else {},
             limit=rollout.max_unavailable if rollout else ONE,
             is_one_a_site=rollout is not None and rollout.group_by == "site",
-            patience=patience,
+            patience=timeout,
         )
 
-    def _next(self, name: str, around: Around) -> Slot | None:
-        """Return which copy of a deployment we want to stop next."""
+    def _next(self, name: str, inputs: Around) -> Slot | None:
+        """Return the slot of a deployment to update next."""
         for slot, version in sorted(self._wants.items()):
-            copy = around.copies.get(slot)
-            is_its = copy is not None and copy.deployment == name
+            replica = inputs.copies.get(slot)
+            is_its = replica is not None and replica.deployment == name
             is_free = slot not in self._granted and slot not in self._not_before
-            if copy and is_its and is_free and copy.version != version:
+            if replica and is_its and is_free and replica.version != version:
                 return slot
         return None
 
 
-def _carries(name: str, around: Around) -> bool:
-    return any(each.deployment == name for each in around.copies.values())
+def _carries(name: str, inputs: Around) -> bool:
+    return any(each.deployment == name for each in inputs.copies.values())
 
 
-def _patience(name: str, around: Around) -> float:
-    rollout = around.rollouts.get(name)
+def _timeout(name: str, inputs: Around) -> float:
+    rollout = inputs.rollouts.get(name)
     return rollout.progress_deadline if rollout else PATIENCE
 
 
-def _others(me: str, name: str, around: Around) -> dict[str, Other]:
-    """Return the other devices of the site as a deployment's permit sees them."""
+def _others(me: str, name: str, inputs: Around) -> dict[str, Other]:
+    """Return the other devices of the site, as input for a deployment's budget."""
     key = permit_messages.key(name)
     holds = Counter(
-        device for slot, device in around.owners.items() if deployment_of(slot) == name
+        device for slot, device in inputs.owners.items() if deployment_of(slot) == name
     )
-    found: dict[str, Other] = {}
-    for device, entry in around.roster.members.items():
+    peers: dict[str, Other] = {}
+    for device, entry in inputs.roster.members.items():
         if device == me:
             continue
-        peer = around.view.peers.get(device) or Peer(device=device, name=entry.name)
-        body = around.view.rumours.get(device, {}).get(key, b"")
-        found[device] = Other(
+        peer = inputs.view.peers.get(device) or Peer(device=device, name=entry.name)
+        body = inputs.view.rumours.get(device, {}).get(key, b"")
+        peers[device] = Other(
             device=device,
             name=peer.name,
             is_reached=peer.state in REACHED,
@@ -272,19 +278,19 @@ def _others(me: str, name: str, around: Around) -> dict[str, Other]:
             intent=permit_messages.decode(body),
             holds=holds[device],
         )
-    return found
+    return peers
 
 
-def _sorted_by_deployment(mail: Iterable[Mail]) -> dict[str, list[Mail]]:
-    found: dict[str, list[Mail]] = {}
-    for device, message in mail:
-        found.setdefault(message.deployment, []).append((device, message))
-    return found
+def _sorted_by_deployment(inbox: Iterable[Mail]) -> dict[str, list[Mail]]:
+    grouped: dict[str, list[Mail]] = {}
+    for device, message in inbox:
+        grouped.setdefault(message.deployment, []).append((device, message))
+    return grouped
 
 
-def _has_nothing(mail: Iterable[Mail]) -> Iterable[tuple[str, Message]]:
-    """Yield answers about a deployment we do not know: nothing of it is here."""
-    for device, message in mail:
+def _empty_replies(inbox: Iterable[Mail]) -> Iterable[tuple[str, Message]]:
+    """Yield "no replicas" replies to requests about an unknown deployment."""
+    for device, message in inbox:
         if isinstance(message, Ask):
             yield (
                 device,
@@ -293,27 +299,27 @@ def _has_nothing(mail: Iterable[Mail]) -> Iterable[tuple[str, Message]]:
 
 
 class Change(Struct, frozen=True, kw_only=True):
-    """A slot that would change its version."""
+    """A proposed change of revision in one slot."""
 
     place: ReplicaPlace
-    """What would run."""
+    """The slot with its proposed revision."""
     held: ReplicaPlace | None
-    """What runs, None for nothing."""
+    """The slot with its current revision, or None if it is new."""
     newest: Deployment | None
-    """The newest version of its deployment, None when that has ended."""
+    """The deployment's newest revision; None if it was removed."""
     is_bad: bool = False
-    """Whether what runs is bad here."""
+    """Whether the current revision has failed on this device."""
     starts_first: bool = False
     is_beside: bool = False
-    """Whether what would run does already, beside the newer one."""
+    """Whether the proposed revision is already running as the blue replica."""
 
 
 def needs_permit(change: Change) -> bool:
-    """Return whether a copy would be stopped, under limits that an operator signed."""
-    place, held, newest = change.place, change.held, change.newest
-    if held is None or held.version == place.version or newest is None:
+    """Return whether a change stops a replica that the disruption budget covers."""
+    place, current, newest = change.place, change.held, change.newest
+    if current is None or current.version == place.version or newest is None:
         return False
     if newest.rollout is None or not newest.fallback or change.is_bad:
         return False
-    is_back = place.version < held.version
-    return not (change.is_beside if is_back else change.starts_first)
+    is_rollback = place.version < current.version
+    return not (change.is_beside if is_rollback else change.starts_first)

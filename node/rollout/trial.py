@@ -1,20 +1,21 @@
-"""A new version on trial here: watched until it has proved itself, or is bad.
+"""Bake time: watches a new revision until it passes its health checks or fails.
 
 Rules (docs/adr/0011-rollouts.md):
 
-- A slot that gets the newest version of a deployment with a rollout is *watched*. It is
-  *proved* when it was healthy for ``healthy_for`` seconds in one stretch.
-- It is *bad* when its probes call it unhealthy, when it failed twice (ended, or could
-  not even be started), when it is not healthy at the deadline, and when the device or
-  its daemon started three times after it began: it may be what takes them down.
-- The clock of a trial runs from the first start of the new version. Fetching its image,
-  or waiting for a secret, a lease or a window, is no fault of the version.
-- Where a version is bad and there is a way back, that one is placed instead. Without
-  one the bad version is tried on, and may still prove itself.
-- A bad version is told until a newer one has proved itself in its slot.
+- A slot that gets the newest revision of a deployment with a rollout starts baking. It
+  passes after ``healthy_for`` seconds of uninterrupted health.
+- It fails if its health check fails, if it exits or cannot start twice, or if it is not
+  healthy by the deadline. It also fails if the device or daemon restarts three times,
+  because the revision may be the cause.
+- The deadline counts from the revision's first start. Time spent pulling its image or
+  waiting for a secret, lease or window does not count.
+- A failed revision is rolled back if there is a rollback target. Otherwise it keeps
+  being retried, and may still pass.
+- A failure is reported until a newer revision has passed in the same slot.
 
-A pure machine: `book` is what must survive a power cut, and is saved before a switch is
-acted on. Who lost it knows nothing: what runs is watched again, never taken back.
+This module is pure. `BakeState` must survive a power cut, and is saved before a
+revision is switched. If it is lost, running revisions bake again but are not rolled
+back.
 """
 
 from collections.abc import Iterable, Mapping
@@ -34,42 +35,42 @@ from node.rollout.failures import SILENCE, LastWords, key
 
 FAILURES_MAX = 2
 STARTS_MAX = 3
-BOOK_MAX = 4 * 1024 * 1024  # bytes; 1,024 bad slots are about 0.6 MiB
+BOOK_MAX = 4 * 1024 * 1024  # 1,024 failed slots take about 0.6 MiB
 
 
 class Watch(
     msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True,
     forbid_unknown_fields=True,
 ):  # fmt: skip
-    """A version on trial; ``starts`` of device or daemon since it has begun."""
+    """A revision in its bake time; ``starts`` counts daemon restarts since it began."""
 
     version: Counter
     starts: Counter = 0
     has_begun: bool = False
-    """Whether its container was ever to be started: before that it harms nobody."""
+    """Whether its container was ever started; until then restarts do not count."""
 
 
 class Book(
     msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True,
     forbid_unknown_fields=True,
 ):  # fmt: skip
-    """What is on disk of all trials, by slot."""
+    """The stored bake time state of all slots."""
 
     watched: dict[SlotName, Watch] = {}
     proved: dict[SlotName, Counter] = {}
-    """The version that proved itself last."""
+    """The last revision that passed its bake time."""
     bad: dict[Short, Failure] = {}
-    """By slot and version (`key`)."""
+    """Failed revisions, by `failure_key`."""
     lines: dict[Short, str] = {}
-    """The last lines of these, as they were: they are told on the device alone."""
+    """The failures' last log lines in plain text; shown only on the device."""
     before: dict[SlotName, Counter] = {}
-    """What ran in a slot before the version that is on trial."""
+    """The revision that ran before the one now baking."""
     elders: dict[SlotName, Elder] = {}
-    """What runs on beside a newer version."""
+    """The old (blue) replicas of blue-green rollouts."""
 
 
 class Terms(Struct, frozen=True, kw_only=True):
-    """What a rollout asks of the version in one slot; times in seconds."""
+    """What a revision must achieve to pass its bake time; times are in seconds."""
 
     version: int
     healthy_for: float
@@ -78,42 +79,42 @@ class Terms(Struct, frozen=True, kw_only=True):
 
 
 class Look(Struct, frozen=True, kw_only=True):
-    """How a slot is doing at one moment."""
+    """The health of one slot at one point in time."""
 
     slot: str
     version: int
     has_begun: bool
-    """Whether its container was started, or somebody tried to."""
+    """Whether a start of its container was attempted."""
     is_healthy: bool
     is_unhealthy: bool
-    """Whether its probes say so; one that is still starting is neither."""
+    """Whether its health check failed; a starting replica is neither."""
     failures: int
     reason: str
     in_a_row: int = 0
-    """Ends and refusals since it last ran well for a while."""
+    """Exits and failed starts since its last stable run."""
 
 
 class Findings(Struct, frozen=True, kw_only=True):
-    """What a look showed: slots that proved themselves, and why others are bad."""
+    """The slots that passed their bake time, and why others failed."""
 
     proved: tuple[str, ...] = ()
     failing: Mapping[str, str] = field(default_factory=dict)
-    """Repeated at every look until they are condemned: their log is read first."""
+    """Repeated until the failure is recorded, which first needs the container's log."""
 
 
-class _Stretch(Struct, frozen=True, kw_only=True):
+class _Timer(Struct, frozen=True, kw_only=True):
     version: int
     begun_at: float | None = None
     healthy_since: float | None = None
 
 
 class Trials(Struct):
-    """All trials of a device; times are seconds of CLOCK_BOOTTIME."""
+    """Tracks the bake time of all slots; times are CLOCK_BOOTTIME seconds."""
 
     book: Book = field(default_factory=Book)
     terms: Mapping[str, Terms] = field(default_factory=dict)
-    """By slot, for what was entered last."""
-    _stretches: dict[str, _Stretch] = field(default_factory=dict)
+    """By slot, from the last call of `set_slots`."""
+    _timers: dict[str, _Timer] = field(default_factory=dict)
 
     @property
     def is_watching(self) -> bool:
@@ -122,37 +123,37 @@ class Trials(Struct):
 
     @property
     def bad(self) -> frozenset[tuple[str, int]]:
-        """Return deployments and versions of them that are bad here."""
-        found = self.book.bad.values()
-        return frozenset((each.deployment, each.version) for each in found)
+        """Return (deployment, revision) of each revision that failed on this device."""
+        failed = self.book.bad.values()
+        return frozenset((each.deployment, each.version) for each in failed)
 
     @property
     def given_up(self) -> frozenset[tuple[str, int]]:
-        """Return slots and the versions that are bad in them."""
+        """Return (slot, revision) of each failure."""
         return frozenset((each.slot, each.version) for each in self.book.bad.values())
 
     @property
     def entered(self) -> frozenset[tuple[str, int]]:
-        """Return slots and the versions that are on trial in them, or passed it."""
-        book = self.book
-        watched = ((slot, each.version) for slot, each in book.watched.items())
-        return frozenset((*watched, *book.proved.items()))
+        """Return (slot, revision) of each revision that is baking or has passed."""
+        state = self.book
+        watched = ((slot, each.version) for slot, each in state.watched.items())
+        return frozenset((*watched, *state.proved.items()))
 
     def watched(self, slot: str) -> int:
-        """Return the version on trial in a slot, 0 for none."""
+        """Return the revision that is baking in a slot, or 0."""
         watch = self.book.watched.get(slot)
         return watch.version if watch else 0
 
     def is_bad(self, slot: str, version: int) -> bool:
-        """Return whether a version is bad in this very slot."""
+        """Return whether a revision has failed in this slot."""
         return key(slot, version) in self.book.bad
 
     def is_proved(self, slot: str, version: int) -> bool:
-        """Return whether a version has proved itself in this very slot."""
+        """Return whether a revision has passed its bake time in this slot."""
         return self.book.proved.get(slot) == version
 
     def restarted(self, at: float) -> tuple[Failure, ...]:
-        """Count a start of the daemon; return what it makes bad.
+        """Count a daemon restart; return the revisions that fail because of it.
 
         ``at`` is seconds since the epoch by the device's clock.
         """
@@ -161,13 +162,15 @@ class Trials(Struct):
             for slot, each in self.book.watched.items()
         }
         self.book = msgspec.structs.replace(self.book, watched=watched)
-        worn = [slot for slot, each in watched.items() if each.starts >= STARTS_MAX]
-        reason = f"device or daemon started {STARTS_MAX} times during its trial"
-        found = (self.condemn(slot, reason, at) for slot in worn)
-        return tuple(each for each in found if each is not None)
+        exhausted = [
+            slot for slot, each in watched.items() if each.starts >= STARTS_MAX
+        ]
+        reason = f"device or daemon started {STARTS_MAX} times during its bake time"
+        failed = (self.condemn(slot, reason, at) for slot in exhausted)
+        return tuple(each for each in failed if each is not None)
 
     def begin(self, slot: str, version: int) -> None:
-        """Hear that the container of a version is started now."""
+        """Record that a revision's container is being started."""
         watch = self.book.watched.get(slot)
         if watch is not None and watch.version == version:
             begun = msgspec.structs.replace(watch, has_begun=True)
@@ -176,69 +179,71 @@ class Trials(Struct):
 
     def enter(
         self,
-        terms: Mapping[str, Terms],
+        criteria: Mapping[str, Terms],
         heads: Mapping[str, int],
-        held: Mapping[str, int] = MappingProxyType({}),
-        elders: Elders = MappingProxyType({}),
+        previous: Mapping[str, int] = MappingProxyType({}),
+        blues: Elders = MappingProxyType({}),
     ) -> None:
-        """Take up what is placed here now.
+        """Update the state for the slots that are now assigned.
 
-        ``terms`` holds a line for every slot of this device, with `NO_TERMS` for what
-        nobody watches; ``heads`` the newest version of each deployment that has not
-        ended; ``held`` what was in each slot until now; ``elders`` what runs beside.
+        ``criteria`` has an entry for every slot, `NO_BAKE_TIME` if it has no rollout.
+        ``heads`` is each active deployment's newest revision, ``previous`` each slot's
+        revision until now, and ``blues`` the blue replicas.
         """
-        book = self.book
-        self.terms = terms
+        state = self.book
+        self.terms = criteria
         watched = {
             slot: self._watch(slot, each.version)
-            for slot, each in sorted(terms.items())
-            if each is not NO_TERMS and self._is_open(slot, each)
+            for slot, each in sorted(criteria.items())
+            if each is not NO_TERMS and self._is_undecided(slot, each)
         }
         bad = {
             name: each
-            for name, each in book.bad.items()
-            if _is_told(each, heads, is_here=each.slot in terms)
+            for name, each in state.bad.items()
+            if _is_reported(each, heads, is_here=each.slot in criteria)
         }
         self.book = Book(
             watched=watched,
-            proved={slot: each for slot, each in book.proved.items() if slot in terms},
+            proved={
+                slot: each for slot, each in state.proved.items() if slot in criteria
+            },
             bad=bad,
-            lines=failures.only_of(bad, book.lines),
-            before=self._before(watched, held),
-            elders=dict(elders),
+            lines=failures.only_of(bad, state.lines),
+            before=self._before(watched, previous),
+            elders=dict(blues),
         )
-        self._stretches = {
+        self._timers = {
             slot: each
-            for slot, each in self._stretches.items()
+            for slot, each in self._timers.items()
             if slot in watched and watched[slot].version == each.version
         }
 
-    def look(self, looks: Iterable[Look], now: float) -> Findings:
-        """Take in how the watched slots are doing; one that is missing has a pause."""
-        seen = {each.slot: each for each in looks}
-        proved: list[str] = []
+    def look(self, samples: Iterable[Look], now: float) -> Findings:
+        """Evaluate health samples; a slot without a sample counts as not healthy."""
+        by_slot = {each.slot: each for each in samples}
+        passed: list[str] = []
         failing: dict[str, str] = {}
         for slot, watch in self.book.watched.items():
-            look, terms = seen.get(slot), self.terms.get(slot)
-            if terms is None or terms.version != watch.version:
-                continue  # not entered yet: nobody knows what was asked of it
-            stretch = self._follow(slot, watch.version, look, now)
-            if stretch.healthy_since is not None:
-                if now >= stretch.healthy_since + terms.healthy_for:
-                    proved.append(slot)
+            look, criteria = by_slot.get(slot), self.terms.get(slot)
+            if criteria is None or criteria.version != watch.version:
+                continue  # `set_slots` has not supplied its criteria yet
+            timer = self._update_timer(slot, watch.version, look, now)
+            if timer.healthy_since is not None:
+                if now >= timer.healthy_since + criteria.healthy_for:
+                    passed.append(slot)
                 continue
-            is_condemned = self.is_bad(slot, watch.version)
-            reason = "" if is_condemned else _fault(look, stretch, terms, now)
+            has_failed = self.is_bad(slot, watch.version)
+            reason = "" if has_failed else _failure_reason(look, timer, criteria, now)
             if reason:
                 failing[slot] = reason
-        for slot in proved:
-            self._prove(slot)
-        return Findings(proved=tuple(proved), failing=failing)
+        for slot in passed:
+            self._mark_passed(slot)
+        return Findings(proved=tuple(passed), failing=failing)
 
     def condemn(
-        self, slot: str, reason: str, at: float, words: LastWords = SILENCE
+        self, slot: str, reason: str, at: float, log: LastWords = SILENCE
     ) -> Failure | None:
-        """Call the version on trial in a slot bad; None when none is any more.
+        """Mark a slot's baking revision as failed; return None if there is none.
 
         ``at`` is seconds since the epoch by the device's clock.
         """
@@ -253,32 +258,32 @@ class Trials(Struct):
             at=max(0.0, at),
             reason=reason,
         )
-        known = failures.add(self.book.bad, self.book.lines, failure, words)
+        history = failures.add(self.book.bad, self.book.lines, failure, log)
         self.book = msgspec.structs.replace(
-            self.book, watched=watched, bad=known.bad, lines=known.lines
+            self.book, watched=watched, bad=history.bad, lines=history.lines
         )
-        self._stretches.pop(slot, None)
-        return known.bad.get(key(slot, watch.version), failure)
+        self._timers.pop(slot, None)
+        return history.bad.get(key(slot, watch.version), failure)
 
     def wake_at(self) -> float | None:
-        """Return when a trial ends at the latest if nothing else happens."""
+        """Return when the next bake time ends or reaches its deadline."""
         times: list[float] = []
-        for slot, stretch in self._stretches.items():
-            terms = self.terms.get(slot, NO_TERMS)
-            if terms.version != stretch.version:
+        for slot, timer in self._timers.items():
+            criteria = self.terms.get(slot, NO_TERMS)
+            if criteria.version != timer.version:
                 continue
-            if stretch.healthy_since is not None:
-                times.append(stretch.healthy_since + terms.healthy_for)
-            elif stretch.begun_at is not None and not self.is_bad(slot, terms.version):
-                times.append(stretch.begun_at + terms.deadline)
+            if timer.healthy_since is not None:
+                times.append(timer.healthy_since + criteria.healthy_for)
+            elif timer.begun_at is not None and not self.is_bad(slot, criteria.version):
+                times.append(timer.begun_at + criteria.deadline)
         return min(times, default=None)
 
     def last_lines(self, failure: Failure) -> str:
-        """Return what is told of a failure on the device alone."""
+        """Return a failure's last log lines in plain text, for use on the device."""
         return self.book.lines.get(key(failure.slot, failure.version), "")
 
     def failures(self) -> tuple[Failure, ...]:
-        """Return what to tell of bad versions, the newest ones if there are many."""
+        """Return the newest failures, trimmed to fit into a report."""
         return failures.told(self.book.bad.values())
 
     def _watch(self, slot: str, version: int) -> Watch:
@@ -287,38 +292,38 @@ class Trials(Struct):
         return before if before and is_same else Watch(version=version)
 
     def _before(
-        self, watched: Mapping[str, Watch], held: Mapping[str, int]
+        self, watched: Mapping[str, Watch], previous: Mapping[str, int]
     ) -> dict[str, int]:
-        """Return what ran in these slots before, for as long as it may be wanted."""
-        known = self.book.before
-        was = {slot: held.get(slot, 0) for slot in watched}
-        found = {
-            slot: was[slot] if 0 < was[slot] < watch.version else known.get(slot, 0)
+        """Return each baking slot's previous revision, which a rollback may need."""
+        stored = self.book.before
+        last = {slot: previous.get(slot, 0) for slot in watched}
+        revisions = {
+            slot: last[slot] if 0 < last[slot] < watch.version else stored.get(slot, 0)
             for slot, watch in watched.items()
         }
-        return {slot: version for slot, version in found.items() if version}
+        return {slot: version for slot, version in revisions.items() if version}
 
-    def _is_open(self, slot: str, terms: Terms) -> bool:
-        """Return whether the verdict on a version is still open."""
-        if self.is_proved(slot, terms.version):
+    def _is_undecided(self, slot: str, criteria: Terms) -> bool:
+        """Return whether a revision still has to bake."""
+        if self.is_proved(slot, criteria.version):
             return False
-        return not (terms.has_way_back and self.is_bad(slot, terms.version))
+        return not (criteria.has_way_back and self.is_bad(slot, criteria.version))
 
-    def _follow(
-        self, slot: str, version: int, look: Look | None, now: float
-    ) -> _Stretch:
-        stretch = self._stretches.get(slot, _Stretch(version=version))
-        is_seen = look is not None and look.version == version
-        if look and is_seen and look.has_begun and stretch.begun_at is None:
-            stretch = replace(stretch, begun_at=now)
-        if not (look and is_seen and look.is_healthy):
-            stretch = replace(stretch, healthy_since=None)
-        elif stretch.healthy_since is None:
-            stretch = replace(stretch, healthy_since=now)
-        self._stretches[slot] = stretch
-        return stretch
+    def _update_timer(
+        self, slot: str, version: int, sample: Look | None, now: float
+    ) -> _Timer:
+        timer = self._timers.get(slot, _Timer(version=version))
+        is_seen = sample is not None and sample.version == version
+        if sample and is_seen and sample.has_begun and timer.begun_at is None:
+            timer = replace(timer, begun_at=now)
+        if not (sample and is_seen and sample.is_healthy):
+            timer = replace(timer, healthy_since=None)
+        elif timer.healthy_since is None:
+            timer = replace(timer, healthy_since=now)
+        self._timers[slot] = timer
+        return timer
 
-    def _prove(self, slot: str) -> None:
+    def _mark_passed(self, slot: str) -> None:
         watched, before = {**self.book.watched}, {**self.book.before}
         version = watched.pop(slot).version
         before.pop(slot, None)
@@ -335,15 +340,15 @@ class Trials(Struct):
             lines=failures.only_of(bad, self.book.lines),
             before=before,
         )
-        self._stretches.pop(slot, None)
+        self._timers.pop(slot, None)
 
 
 NO_TERMS = Terms(version=0, healthy_for=0.0, deadline=0.0, has_way_back=False)
-"""Of a slot whose version nobody watches."""
+"""The criteria of a slot whose deployment has no rollout."""
 
 
 def terms_of(deployment: Deployment, *, has_way_back: bool) -> Terms:
-    """Return what a deployment asks of its own version."""
+    """Return the bake time criteria from a deployment's rollout settings."""
     rollout = deployment.rollout
     if rollout is None:
         return NO_TERMS
@@ -355,34 +360,36 @@ def terms_of(deployment: Deployment, *, has_way_back: bool) -> Terms:
     )
 
 
-def encode(book: Book) -> bytes:
-    """Return the one spelling of what is kept."""
-    return msgspec.json.encode(book, order="deterministic")
+def encode(state: Book) -> bytes:
+    """Encode the bake time state deterministically."""
+    return msgspec.json.encode(state, order="deterministic")
 
 
 def decode(content: bytes) -> Book:
-    """Return what was kept; raise `WireError` if it is damaged."""
+    """Decode the bake time state; raise `WireError` if it is damaged."""
     try:
         return msgspec.json.decode(content, type=Book)
     except (msgspec.MsgspecError, UnicodeError, RecursionError) as error:
-        raise WireError(f"cannot read what is on trial: {error}") from error
+        raise WireError(f"cannot read the bake time state: {error}") from error
 
 
-def _fault(look: Look | None, stretch: _Stretch, terms: Terms, now: float) -> str:
-    """Return why a version that is not healthy is bad, "" while it may get better."""
-    if look is None or look.version != terms.version:
+def _failure_reason(
+    sample: Look | None, timer: _Timer, criteria: Terms, now: float
+) -> str:
+    """Return why an unhealthy revision has failed, or "" if it may still recover."""
+    if sample is None or sample.version != criteria.version:
         return ""
-    why = f": {look.reason}" if look.reason else ""
-    if look.is_unhealthy:
+    why = f": {sample.reason}" if sample.reason else ""
+    if sample.is_unhealthy:
         return f"unhealthy{why}"
-    if look.failures >= FAILURES_MAX:
-        return f"failed {look.failures} times{why}"
-    begun_at = stretch.begun_at
-    if begun_at is not None and now >= begun_at + terms.deadline:
-        return f"not healthy within {terms.deadline:g} s{why}"
+    if sample.failures >= FAILURES_MAX:
+        return f"failed {sample.failures} times{why}"
+    begun_at = timer.begun_at
+    if begun_at is not None and now >= begun_at + criteria.deadline:
+        return f"not healthy within {criteria.deadline:g} s{why}"
     return ""
 
 
-def _is_told(failure: Failure, heads: Mapping[str, int], *, is_here: bool) -> bool:
+def _is_reported(failure: Failure, heads: Mapping[str, int], *, is_here: bool) -> bool:
     newest = heads.get(failure.deployment)
     return newest is not None and (is_here or newest <= failure.version)

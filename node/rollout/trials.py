@@ -1,8 +1,8 @@
-"""What a device knows of rollouts: trials on its disk, evidence in its memory.
+"""The device's rollout manager: saves bake time state and emits rollout events.
 
-A switch to a new version is acted on only when its trial is on disk. Going back is not
-held up by a disk that refuses: it may be the bad version that filled it, and what was
-not remembered is tried once more after the next start, nothing worse.
+A new revision starts only after its bake time state is on disk. A rollback goes ahead
+even if the write fails, because the failed revision may have filled the disk. At worst,
+that revision is tried once more after a restart.
 """
 
 from collections.abc import Callable, Iterable, Mapping
@@ -29,11 +29,11 @@ from node.rollout.trial import Look, Terms, Trials
 from node.rollout.versions import Revisions, Staging
 
 Tell = Callable[[str, str, str], None]
-"""Writes down an event: kind, subject, text."""
+"""Records an event: kind, subject, text."""
 
 
 class Staged(Struct, kw_only=True):
-    """One device's part in the rollouts of its deployments."""
+    """Runs one device's part of the rollouts of its deployments."""
 
     device: Device
     tell: Tell
@@ -43,7 +43,7 @@ class Staged(Struct, kw_only=True):
     _saved: bytes = b""
 
     def load(self) -> None:
-        """Take up what the disk says, and count this start."""
+        """Load the bake time state from disk, and count this daemon start."""
         self._saved = self.device.store.read_trials()
         try:
             if self._saved:
@@ -51,10 +51,10 @@ class Staged(Struct, kw_only=True):
         except WireError:
             self.device.store.forget_trials()
         for failure in self.trials.restarted(self.device.clock()):
-            self._tell_bad(failure)
+            self._emit_failed(failure)
 
     def staging(self) -> Staging:
-        """Return what bears on a change of version now."""
+        """Return the current state that allows or blocks a change of revision."""
         return Staging(
             proofs=self.proofs,
             controls=self._ledger.controls,
@@ -64,38 +64,38 @@ class Staged(Struct, kw_only=True):
             at=self._time(),
         )
 
-    def enter(self, places: Places, held: Places, fallbacks: Fallbacks) -> None:
-        """Put new versions on trial, on disk first.
+    def enter(self, places: Places, current: Places, policy: Fallbacks) -> None:
+        """Start the bake time of new revisions, and save it.
 
-        Raises `StoreError` when they cannot be remembered; then nothing has changed.
+        Raises `StoreError`, with nothing changed, if it cannot be saved.
         """
         before = replace(self.trials)
-        terms = {slot: fallbacks.terms(place) for slot, place in places.items()}
-        was = {slot: each.version for slot, each in held.items()}
-        elders = fallbacks.elders(places, held)
-        self.trials.enter(terms, self._heads(), was, elders)
+        criteria = {slot: policy.terms(place) for slot, place in places.items()}
+        previous = {slot: each.version for slot, each in current.items()}
+        blues = policy.elders(places, current)
+        self.trials.enter(criteria, self._heads(), previous, blues)
         try:
             self._save()
         except StoreError:
-            # What is watched is still judged: it may be what filled the disk.
-            self.trials = replace(before, terms={**before.terms, **terms})
+            # Keep evaluating the baking revisions: one may have filled the disk.
+            self.trials = replace(before, terms={**before.terms, **criteria})
             raise
         for slot, watch in self.trials.book.watched.items():
-            known = before.book.watched.get(slot)
-            if known is None or known.version != watch.version:
-                self._tell_trial(slot, terms[slot])
+            old = before.book.watched.get(slot)
+            if old is None or old.version != watch.version:
+                self._emit_baking(slot, criteria[slot])
 
     def begin(self, slot: str, version: int) -> None:
-        """Remember, before a container is started, that its version begins."""
+        """Record that a revision is starting; call it before its container starts."""
         self.trials.begin(slot, version)
         try:
             self._save()
         except StoreError as error:
-            # Starts of the device are not held against it, failures are.
+            # Restarts will not count against the revision, but its failures still do.
             self.tell("failed", "store", str(error))
 
     def lost(self, places: Places, revisions: Revisions) -> frozenset[tuple[str, int]]:
-        """Return elders whose document was lost: their containers are let be."""
+        """Return blue replicas whose document is lost; they are left running."""
         return frozenset(
             (each.slot, each.version)
             for each in fallback.beside(places, self.trials.book)
@@ -103,61 +103,61 @@ class Staged(Struct, kw_only=True):
         )
 
     def count(self, now: float) -> None:
-        """Let go what was kept for long enough, ``now`` by CLOCK_BOOTTIME."""
-        book = self.trials.book
-        found = dict(book.elders)
-        for slot, elder in book.elders.items():
-            if self._is_switched(slot, elder):
-                found[slot] = blue_green.count(elder, self._keep_for(slot, elder), now)
-        if found == book.elders:
+        """Remove blue replicas after their `keep_for`; ``now`` is CLOCK_BOOTTIME."""
+        state = self.trials.book
+        blues = dict(state.elders)
+        for slot, blue in state.elders.items():
+            if self._is_promoted(slot, blue):
+                blues[slot] = blue_green.count(blue, self._keep_for(slot, blue), now)
+        if blues == state.elders:
             return
-        self.trials.book = structs.replace(book, elders=found)
-        self._tell_elders(book.elders, found)
+        self.trials.book = structs.replace(state, elders=blues)
+        self._emit_blue_changes(state.elders, blues)
         try:
             self._save()
         except StoreError as error:
-            # It stays a while longer after the next start.
+            # After a restart, the blue replica stays somewhat longer.
             self.tell("failed", "store", str(error))
 
     def leaves_at(self) -> float | None:
-        """Return when `count` lets the next one go, by CLOCK_BOOTTIME."""
+        """Return the CLOCK_BOOTTIME at which the next blue replica expires."""
         times = (
-            blue_green.leaves_at(elder, self._keep_for(slot, elder))
-            for slot, elder in self.trials.book.elders.items()
+            blue_green.leaves_at(blue, self._keep_for(slot, blue))
+            for slot, blue in self.trials.book.elders.items()
         )
         return min((each for each in times if each is not None), default=None)
 
-    def look(self, looks: Iterable[Look], now: float) -> trial.Findings:
-        """Take in how slots on trial are doing, ``now`` by CLOCK_BOOTTIME."""
-        found = self.trials.look(looks, now)
-        for slot in found.proved:
+    def look(self, samples: Iterable[Look], now: float) -> trial.Findings:
+        """Evaluate the slots that are in bake time; ``now`` is CLOCK_BOOTTIME."""
+        results = self.trials.look(samples, now)
+        for slot in results.proved:
             version = self.trials.book.proved[slot]
-            self.tell("proved", slot, f"revision {version} proved itself")
-        if found.proved:
+            self.tell("proved", slot, f"revision {version} passed its bake time")
+        if results.proved:
             try:
                 self._save()
             except StoreError as error:
-                # It is watched once more after the next start.
+                # After a restart, the revision bakes once more.
                 self.tell("failed", "store", str(error))
-        return found
+        return results
 
     def condemn(
         self, slot: str, reason: str, log: str, version: int = 0
     ) -> Failure | None:
-        """Call the version on trial in a slot bad; None when it is no more.
+        """Mark a slot's baking revision as failed; return None if there is none.
 
-        With ``version`` only that one: while its log was read, it may be overtaken.
+        If ``version`` is given it must match: a newer one may have arrived meanwhile.
         """
         if version and self.trials.watched(slot) != version:
             return None
-        words = LastWords(plain=log, sealed=self.sealed(slot, log))
-        failure = self.trials.condemn(slot, reason, self.device.clock(), words)
+        lines = LastWords(plain=log, sealed=self.sealed(slot, log))
+        failure = self.trials.condemn(slot, reason, self.device.clock(), lines)
         if failure is not None:
-            self._tell_bad(failure)
+            self._emit_failed(failure)
         return failure
 
     def tell_loop(self, slot: str, version: int, reason: str, log: str) -> None:
-        """Remember for the next report what ends again and again, with its log."""
+        """Record a crash loop and its log for the next report."""
         sealed = self.sealed(slot, log)
         failure = Failure(
             slot=slot,
@@ -171,17 +171,17 @@ class Staged(Struct, kw_only=True):
         self.tell("failing", slot, f"revision {version}: {reason}")
 
     def failures(self) -> tuple[Failure, ...]:
-        """Return which versions fail here, for a report."""
-        on_trial = self.trials.failures()
-        return failures.told((*on_trial, *self.loops.known.values()))
+        """Return the failed revisions and crash loops for a report."""
+        failed_bakes = self.trials.failures()
+        return failures.told((*failed_bakes, *self.loops.known.values()))
 
-    def is_due(self, later: Places, node: str) -> bool:
-        """Return whether one of these changes waits for its window no longer."""
+    def is_due(self, deferred: Places, node: str) -> bool:
+        """Return whether the maintenance window of any deferred update is open."""
         at = self._time()
-        found = (
-            self._ledger.deployments.get(each.deployment) for each in later.values()
+        deployments = (
+            self._ledger.deployments.get(each.deployment) for each in deferred.values()
         )
-        rollouts = (each.rollout for each in found if each)
+        rollouts = (each.rollout for each in deployments if each)
         return any(
             each is None
             or each.window is None
@@ -190,51 +190,51 @@ class Staged(Struct, kw_only=True):
         )
 
     def sealed(self, slot: str, log: str) -> SealedText | None:
-        """Return a log for the operators who may know the deployment's secrets."""
+        """Encrypt a log for the operators who may read the deployment's secrets."""
         ledger, deployment = self._ledger, deployment_of(slot)
         if ledger.trust is None:
             return None
         owner = ledger.owner(f"deployment/{deployment}") or ""
         now = max(self.device.clock(), ledger.floor)
-        who = trust.readers(ledger.trust, owner, now)
-        return sealed_text.seal(log, (each.seal for each in who))
+        readers = trust.readers(ledger.trust, owner, now)
+        return sealed_text.seal(log, (each.seal for each in readers))
 
     @property
     def _ledger(self) -> Ledger:
         return self.device.ledger
 
     def _time(self) -> float | None:
-        """Return the wall clock, None while it is behind what was signed already."""
+        """Return the wall clock time, or None while it is before the time floor."""
         at = self.device.clock()
         return at if at >= self._ledger.floor else None
 
-    def _is_switched(self, slot: str, elder: Elder) -> bool:
-        """Return whether its time runs: once it does, nothing said later stops it."""
-        if not elder.version or elder.is_leaving:
-            return elder.is_leaving
+    def _is_promoted(self, slot: str, blue: Elder) -> bool:
+        """Return whether blue's removal timer runs; once started, it never stops."""
+        if not blue.version or blue.is_leaving:
+            return blue.is_leaving
         deployment = deployment_of(slot)
-        is_proved = self.trials.is_proved(slot, elder.beside)
+        has_passed = self.trials.is_proved(slot, blue.beside)
         controls = self._ledger.controls
-        return is_proved and fallback.is_promoted(controls, deployment, elder.beside)
+        return has_passed and fallback.is_promoted(controls, deployment, blue.beside)
 
-    def _keep_for(self, slot: str, elder: Elder) -> float:
-        """Return what was signed; for ever where that is not here any more."""
+    def _keep_for(self, slot: str, blue: Elder) -> float:
+        """Return the signed `keep_for`, or infinity if the document is missing."""
         name = deployment_of(slot)
         signed = self._ledger.deployments.get(name)
-        if signed is None or signed.version != elder.beside:
-            signed = self._overtaken(name, elder.beside)
+        if signed is None or signed.version != blue.beside:
+            signed = self._superseded(name, blue.beside)
         if signed is None or signed.rollout is None:
             return float("inf")
         return signed.rollout.keep_for
 
-    def _overtaken(self, name: str, version: int) -> Deployment | None:
-        """Return a version that runs here though a newer one was signed."""
-        with suppress(EdgeError):  # damaged: the hub is asked for it elsewhere
+    def _superseded(self, name: str, version: int) -> Deployment | None:
+        """Load a revision that still runs here although a newer one exists."""
+        with suppress(EdgeError):  # damaged; it is requested from the hub elsewhere
             return self.device.store.deployment(name, version)
         return None
 
     def _heads(self) -> Mapping[str, int]:
-        """Return the newest version of each deployment that has not ended."""
+        """Return the newest revision of each deployment that was not removed."""
         heads = {name: each.version for name, each in self._ledger.deployments.items()}
         for stream in self.device.store.missing:
             kind, _, name = stream.partition("/")
@@ -249,21 +249,28 @@ class Staged(Struct, kw_only=True):
             self.device.store.write_trials(content)
             self._saved = content
 
-    def _tell_trial(self, slot: str, terms: Terms) -> None:
-        way = "" if terms.has_way_back else ", there is no way back"
-        text = f"revision {terms.version} must be healthy for {terms.healthy_for:g} s"
-        self.tell("trial", slot, text + way)
+    def _emit_baking(self, slot: str, criteria: Terms) -> None:
+        warning = "" if criteria.has_way_back else "; no revision to roll back to"
+        seconds = criteria.healthy_for
+        text = f"revision {criteria.version} must be healthy for {seconds:g} s"
+        self.tell("trial", slot, text + warning)
 
-    def _tell_elders(self, before: blue_green.Elders, after: blue_green.Elders) -> None:
-        for slot, elder in after.items():
-            was = before[slot]
-            if was.version and not elder.version:
-                self.tell("left", slot, f"revision {was.version} was kept long enough")
-            elif elder.is_leaving and not was.is_leaving:
-                kept = f"revision {elder.version} stays for"
-                text = f"{kept} {self._keep_for(slot, elder):g} s"
-                self.tell("promoted", slot, f"revision {elder.beside}: {text}")
+    def _emit_blue_changes(
+        self, before: blue_green.Elders, after: blue_green.Elders
+    ) -> None:
+        for slot, blue in after.items():
+            old = before[slot]
+            if old.version and not blue.version:
+                self.tell(
+                    "left",
+                    slot,
+                    f"revision {old.version} removed: keep_for has elapsed",
+                )
+            elif blue.is_leaving and not old.is_leaving:
+                prefix = f"revision {blue.version} keeps running for"
+                text = f"{prefix} {self._keep_for(slot, blue):g} s"
+                self.tell("promoted", slot, f"revision {blue.beside}: {text}")
 
-    def _tell_bad(self, failure: Failure) -> None:
-        text = f"revision {failure.version} failed its trial: {failure.reason}"
+    def _emit_failed(self, failure: Failure) -> None:
+        text = f"revision {failure.version} failed during bake time: {failure.reason}"
         self.tell("bad", failure.slot, text)

@@ -1,21 +1,20 @@
-"""Which version of a deployment a slot may run here, when a hub names one.
+"""Decides whether the revision that the hub assigned may run in a slot.
 
-Rules (docs/adr/0011-rollouts.md); N is the newest version held, F the one it names to
-go back to:
+Rules (docs/adr/0011-rollouts.md); N is the newest stored revision, and F its rollback
+target:
 
-- N, where nothing else was said: no rollout, no F, or N is there already.
-- N otherwise when this device's wave is open: it is in the first one, or devices of the
-  wave before proved N, or the operator promoted that far, which later words on N
-  carry on. Never once N was bad here or
-  the operator aborted it. A copy that runs is switched only while the window is open.
-- A slot that was let in before, and whose place was lost with a damaged file, is so
-  again: what runs does not stop for want of proof.
-- A version that was given up in this very slot may be named: what runs instead is
-  settled (`node.rollout.trials`), and the hub may not have heard yet.
-- F, unless the slot is at N already. From N back to F there must be a cause: N is bad
-  here, or bad elsewhere where the rollout says so, or the operator aborted it.
-- What is here already stays.
-- Everything else is refused.
+- N is allowed if there is no rollout or no F, or if N is already running.
+- Otherwise N needs this device's wave to be open: it is the first wave, N passed in the
+  previous wave, or the operator promoted that far (later orders for N keep that
+  promotion). N is never allowed after it failed here or was aborted. A running replica
+  is updated only during the maintenance window.
+- A revision that was admitted before is allowed again if a damaged file lost the slot,
+  so that it does not stop for lack of health proofs.
+- A revision that failed in this slot may still be assigned, because the hub may not
+  know yet. `node.rollout.rollback` decides what runs instead.
+- F is allowed unless the slot is at N. A rollback from N needs a cause: N failed here,
+  it failed elsewhere and the rollout says to roll back, or it was aborted.
+- The current revision is always allowed, and everything else is refused.
 """
 
 from collections.abc import Mapping
@@ -33,47 +32,46 @@ from edge.trust import evidence
 from node.rollout.health_reports import Proofs
 
 Revisions = Mapping[tuple[str, int], Deployment]
-"""Signed deployments by name and version: the newest, those they may go back to, and
-those that still run."""
+"""Signed deployments by name and revision: newest, rollback targets and running."""
 
 
 class Staging(Struct, frozen=True, kw_only=True):
-    """What bears on a change of version on this device."""
+    """The state that allows or blocks a change of revision on this device."""
 
     proofs: Proofs = field(default_factory=Proofs)
     controls: Mapping[str, Control] = field(default_factory=dict)
-    """The operator's newest word on each deployment's rollout."""
+    """The operator's newest rollout order (promote, abort) for each deployment."""
     bad: frozenset[tuple[str, int]] = frozenset()
-    """Deployments and versions of them that are bad here."""
+    """(Deployment, revision) of each revision that failed on this device."""
     entered: frozenset[tuple[str, int]] = frozenset()
-    """Slots and versions that were let in before."""
+    """(Slot, revision) of each revision that was admitted before."""
     given_up: frozenset[tuple[str, int]] = frozenset()
-    """Slots and versions that failed in them."""
+    """(Slot, revision) of each failure."""
     at: float | None = None
-    """Seconds since the epoch, None on a device that does not know the time."""
+    """Seconds since the epoch; None if the device's clock is not set."""
 
     def says(self, newest: Deployment, action: Literal["abort"]) -> bool:
-        """Return whether the operator's newest word is this one, on this version."""
-        said = self.controls.get(newest.name)
-        is_about = said is not None and said.target == newest.version
-        return said is not None and is_about and said.action == action
+        """Return whether the newest signed order for this revision is ``action``."""
+        control = self.controls.get(newest.name)
+        is_about = control is not None and control.target == newest.version
+        return control is not None and is_about and control.action == action
 
     def has_failed(self, newest: Deployment) -> bool:
-        """Return whether there is a cause to go back from a version."""
+        """Return whether there is a cause to roll back from a revision."""
         key = (newest.name, newest.version)
         if key in self.bad or self.says(newest, "abort"):
             return True
         rollout = newest.rollout
-        heeds = rollout is not None and rollout.on_failure == "rollback"
-        return heeds and self.proofs.is_bad(*key)
+        rolls_back = rollout is not None and rollout.on_failure == "rollback"
+        return rolls_back and self.proofs.is_bad(*key)
 
 
 class Ruling(Struct, frozen=True, kw_only=True):
-    """Whether a version may run here: refused with a problem, later, or now."""
+    """Whether a revision may run here: now, later, or not at all (``problem``)."""
 
     problem: str = ""
     is_later: bool = False
-    """It may, once its window is open; what runs is kept until then."""
+    """It may run once its maintenance window opens; the old one runs until then."""
 
 
 NOW = Ruling()
@@ -82,94 +80,105 @@ LATER = Ruling(is_later=True)
 
 def rule(
     place: ReplicaPlace,
-    held: ReplicaPlace | None,
+    current: ReplicaPlace | None,
     newest: Deployment,
-    staging: Staging,
+    gates: Staging,
     node: str,
 ) -> Ruling:
-    """Return whether the version of ``place`` may follow what is ``held`` there.
+    """Decide whether the revision of ``place`` may replace the ``current`` one.
 
     ``node`` is this device's name.
     """
-    named = (place.slot, place.version)
-    if held is not None and held.version == place.version:
+    key = (place.slot, place.version)
+    if current is not None and current.version == place.version:
         return NOW
-    if named in staging.given_up or (held is None and named in staging.entered):
+    if key in gates.given_up or (current is None and key in gates.entered):
         return NOW
     if place.version == newest.version:
-        return _forward(held, newest, staging, node)
+        return _check_update(current, newest, gates, node)
     if newest.fallback and place.version == newest.fallback:
-        return _back(held, newest, staging)
-    problem = f"revision {place.version} of it, {newest.version} is held"
+        return _check_rollback(current, newest, gates)
+    problem = (
+        f"the hub assigned revision {place.version}, but the newest is {newest.version}"
+    )
     return Ruling(problem=problem)
 
 
 def taken_up(
-    newest: Deployment, had: int, revisions: Revisions, staging: Staging, node: str
+    newest: Deployment,
+    last_revision: int,
+    revisions: Revisions,
+    gates: Staging,
+    node: str,
 ) -> int:
-    """Return the version in which a slot is taken over from a neighbour.
+    """Return the revision to run when taking over a slot from a neighbour.
 
-    What it ``had`` there, 0 where nobody knows, if this device has it and may run it;
-    else the one to go back to, and without that the newest: service comes first.
+    That is ``last_revision`` (0 if unknown) if it is stored and allowed here. Otherwise
+    it is the rollback target or, for availability, the newest revision.
     """
     can_go_back = (newest.name, newest.fallback) in revisions
     if not can_go_back or newest.rollout is None:
         return newest.version
-    if had == newest.fallback or _forward(None, newest, staging, node).problem:
+    if (
+        last_revision == newest.fallback
+        or _check_update(None, newest, gates, node).problem
+    ):
         return newest.fallback
     return newest.version
 
 
 def is_open(window: Window, at: float | None, node: str) -> bool:
-    """Return whether this device may begin a change now; never at an unknown time."""
+    """Return whether the maintenance window is open; never if the time is unknown."""
     if at is None or windows.malformed(window):
         return False
     return windows.is_open(window, at, node)
 
 
-def _forward(
-    held: ReplicaPlace | None, newest: Deployment, staging: Staging, node: str
+def _check_update(
+    current: ReplicaPlace | None, newest: Deployment, gates: Staging, node: str
 ) -> Ruling:
     rollout = newest.rollout
     if rollout is None or not newest.fallback:
         return NOW
     about = f"revision {newest.version}"
-    if (newest.name, newest.version) in staging.bad:
-        return Ruling(problem=f"{about} failed its trial here")
-    if staging.says(newest, "abort"):
+    if (newest.name, newest.version) in gates.bad:
+        return Ruling(problem=f"{about} already failed on this device")
+    if gates.says(newest, "abort"):
         return Ruling(problem=f"the operator aborted {about}")
-    problem = _closed_wave(newest, rollout, staging, node)
+    problem = _closed_wave(newest, rollout, gates, node)
     if problem:
         return Ruling(problem=problem)
     window = rollout.window
-    if held is None or window is None or is_open(window, staging.at, node):
+    if current is None or window is None or is_open(window, gates.at, node):
         return NOW
     return LATER
 
 
 def _closed_wave(
-    newest: Deployment, rollout: Rollout, staging: Staging, node: str
+    newest: Deployment, rollout: Rollout, gates: Staging, node: str
 ) -> str:
     wave = wave_of(newest.name, rollout, node)
     if wave == 0:
         return ""
-    said = staging.controls.get(newest.name)
-    is_about = said is not None and said.target == newest.version
-    if said is not None and is_about and said.wave >= wave:
+    control = gates.controls.get(newest.name)
+    is_about = control is not None and control.target == newest.version
+    if control is not None and is_about and control.wave >= wave:
         return ""
-    seen = staging.proofs.about(newest.name, newest.version)
-    if evidence.is_enough(newest.name, rollout, wave, seen):
+    results = gates.proofs.about(newest.name, newest.version)
+    if evidence.is_enough(newest.name, rollout, wave, results):
         return ""
     needed = counted(evidence.needed(newest.name, rollout, wave), "device")
     return (
-        f"revision {newest.version} is for wave {wave + 1} of "
-        f"{len(rollout.waves)} here, and fewer than {needed} of the wave "
-        "before say that it works"
+        f"revision {newest.version} reaches this device in wave {wave + 1} of "
+        f"{len(rollout.waves)}, and fewer than {needed} of the previous wave "
+        "report it healthy"
     )
 
 
-def _back(held: ReplicaPlace | None, newest: Deployment, staging: Staging) -> Ruling:
-    if held is None or held.version != newest.version or staging.has_failed(newest):
+def _check_rollback(
+    current: ReplicaPlace | None, newest: Deployment, gates: Staging
+) -> Ruling:
+    if current is None or current.version != newest.version or gates.has_failed(newest):
         return NOW
-    problem = f"nobody says that revision {newest.version} failed"
-    return Ruling(problem=f"back to revision {newest.fallback}, but {problem}")
+    problem = f"no device reports that revision {newest.version} failed"
+    return Ruling(problem=f"rollback to revision {newest.fallback}, but {problem}")
