@@ -1,1 +1,1 @@
-"""Open this to change what is started, stopped and pulled, and when again."""
+"""The reconciler: pulls, starts, stops and restarts containers, with backoff."""

@@ -1,4 +1,4 @@
-"""Puts the work on containers together from its parts, for one start of the daemon."""
+"""Builds the reconciler and its collaborators when the daemon starts."""
 
 import asyncio
 from collections.abc import Callable
@@ -29,108 +29,107 @@ from node.settings import Settings
 
 
 class Supplies(Struct, frozen=True, kw_only=True):
-    """What the work on containers is given by the rest of the daemon."""
+    """What the reconciler needs from the rest of the daemon."""
 
     settings: Settings
     agent: Agent
     runtime: PodmanRuntime
     host: Host
     images: Callable[[], Path]
-    """Where images are kept."""
+    """Returns the folder in which Podman keeps images."""
     clock: Callable[[], float]
     """Seconds since boot."""
     bell: Bell
     told: asyncio.Event
     admit: Admit
     write_down: Callable[[Slot, str], None]
-    """Has the voters of the site write down how a ``strict`` job is."""
+    """Asks the site's voters to record the progress of a ``strict`` job."""
     dismiss: Dismiss
 
     @property
     def room(self) -> Room:
-        """Return what disk and memory have left."""
         return facts.room(self.images())
 
 
-def work(supplies: Supplies) -> Work:
-    """Return the loop with its hands; nothing runs yet."""
-    agent, runtime, settings = supplies.agent, supplies.runtime, supplies.settings
+def work(deps: Supplies) -> Work:
+    """Build the reconciler without starting it."""
+    agent, runtime, settings = deps.agent, deps.runtime, deps.settings
     vault = Vault(settings.run / "secrets")
-    weakness = vault.open()
-    if weakness:
-        agent.tell("weak", "vault", weakness)
-    fetching = Fetching(
+    warning = vault.open()
+    if warning:
+        agent.tell("weak", "vault", warning)
+    puller = Fetching(
         runtime=runtime,
-        relay=RelayProcess(supplies.bell.plan),
+        relay=RelayProcess(deps.bell.plan),
         access=lambda image: permissions.registry_access(agent, image),
         is_confined=lambda image: permissions.is_image_confined(agent, image),
-        room=lambda: supplies.room,
+        room=lambda: deps.room,
         folder=settings.state,
     )
-    collection = _collection(supplies, fetching)
+    collector = _image_collector(deps, puller)
     return Work(
         agent=agent,
         runtime=runtime,
         vault=vault,
-        watch=EndWatch(supplies.bell.look),
+        watch=EndWatch(deps.bell.look),
         probing=Probing(
             prober=Prober(runtime),
             agent=agent,
-            bell=supplies.bell,
-            clock=supplies.clock,
+            bell=deps.bell,
+            clock=deps.clock,
         ),
-        collection=collection,
-        fetching=fetching,
+        collection=collector,
+        fetching=puller,
         mending=Mending(
             runtime=runtime,
-            fetching=fetching,
-            stock=collection.stock,
+            fetching=puller,
+            stock=collector.stock,
             folder=settings.state,
             tell=agent.tell,
             clock=lambda: max(agent.device.clock(), agent.ledger.floor),
         ),
         storage=StorageLimits(
             runtime=runtime,
-            free=lambda: supplies.room.disk_free,
-            clock=supplies.clock,
-            on_excess=supplies.bell.plan,
+            free=lambda: deps.room.disk_free,
+            clock=deps.clock,
+            on_excess=deps.bell.plan,
         ),
-        runs=_runs(supplies),
-        host=supplies.host,
-        room=lambda: supplies.room,
-        clock=supplies.clock,
+        runs=_runs(deps),
+        host=deps.host,
+        room=lambda: deps.room,
+        clock=deps.clock,
         resync_every=settings.resync_every,
-        bell=supplies.bell,
-        told=supplies.told,
-        admit=supplies.admit,
-        dismiss=supplies.dismiss,
+        bell=deps.bell,
+        told=deps.told,
+        admit=deps.admit,
+        dismiss=deps.dismiss,
     )
 
 
-def _collection(supplies: Supplies, fetching: Fetching) -> Collection:
-    collection = Collection(
-        agent=supplies.agent,
-        runtime=supplies.runtime,
-        stock=Stock(supplies.settings.state),
-        architecture=supplies.agent.facts.architecture,
-        sizes=fetching.needed,
+def _image_collector(deps: Supplies, puller: Fetching) -> Collection:
+    collector = Collection(
+        agent=deps.agent,
+        runtime=deps.runtime,
+        stock=Stock(deps.settings.state),
+        architecture=deps.agent.facts.architecture,
+        sizes=puller.needed,
     )
-    collection.load()
-    return collection
+    collector.load()
+    return collector
 
 
-def _runs(supplies: Supplies) -> Runs:
-    agent, device = supplies.agent, supplies.agent.device
+def _runs(deps: Supplies) -> Runs:
+    agent, device = deps.agent, deps.agent.device
     runs = Runs(
-        folder=supplies.settings.state / "runs",
+        folder=deps.settings.state / "runs",
         node=device.name,
-        handed=supplies.host.handed,
+        handed=deps.host.handed,
         wall=device.clock,
         floor=lambda: agent.ledger.floor,
-        clock=supplies.clock,
+        clock=deps.clock,
         tell=agent.tell,
-        woken=supplies.bell.plan,
-        write_down=supplies.write_down,
+        woken=deps.bell.plan,
+        write_down=deps.write_down,
     )
     runs.only(agent.deployed())
     return runs

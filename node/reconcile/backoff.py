@@ -1,16 +1,15 @@
-"""Counts how the runs of one replica ended, and says when the next may begin.
+"""Restart backoff: counts a replica's failures and sets the delay before a retry.
 
-Podman repairs a crash by itself, at once, a few times after each start by this daemon
-(`container_spec.QUICK_REPAIRS`, docs/adr/0009-crash-repair.md). What it does not repair
-is counted here:
+After each start by the daemon, Podman restarts a crashed container a few times by
+itself (`container_spec.PODMAN_RESTART_TRIES`, docs/adr/0009-crash-repair.md). Further
+failures are counted here:
 
-- the first restart by the daemon is immediate, then it waits 1 s, doubling to 60 s;
-- a run of 60 s or more is a good one, and the count starts again after it;
-- a newer revision or another specification starts a new `Trail`: nothing waits for the
+- The daemon's first restart is immediate; then it waits 1 s, doubling up to 60 s.
+- A run of 60 s or more resets the count.
+- A new revision or spec starts a new `RestartRecord`, so it never waits because of the
   failures of what it replaces.
 
-All times are the caller's ``now`` (seconds of a clock that never jumps); nothing is
-compared with the wall clock.
+All times are in seconds of the caller's monotonic clock.
 """
 
 from msgspec import Struct
@@ -21,47 +20,52 @@ from node.containers.replica import Container
 FIRST_PAUSE = 1.0
 LONGEST_PAUSE = 60.0
 STEADY_AFTER = 1.0
-"""Seconds a program must run to count as healthy when nothing probes it: most that
-cannot start at all end sooner, and a deploy of one must not pass for a good one."""
+"""Seconds that a container without a health check must run to count as healthy.
+
+Most broken programs exit sooner, and their deploy must not be reported as a success.
+"""
 GOOD_RUN = 60.0
 """Seconds of running after which earlier failures are forgotten."""
 REPAIR_GRACE = 1.0
-"""Seconds Podman gets for its own repair; it takes 0.13–0.35 s where measured."""
+"""Seconds to wait for Podman's own restart, which was measured at 0.13–0.35 s."""
 LOST_AFTER = 2.0
-"""Seconds Podman may believe in a dead process: its monitor needs milliseconds to see
-an end, so after this the monitor is dead too."""
+"""Seconds that Podman may report a dead process as running.
+
+conmon notices an exit in milliseconds, so after this it must be dead too.
+"""
 REMAKE_AFTER = 3
-"""Failed tries to start it after which a container is made anew: power cuts leave some
-that Podman lists and cannot start."""
+"""Failed starts after which a container is recreated; power cuts can corrupt one."""
 DOUBLINGS = 16  # 2**16 s is far past the longest pause; keeps the power small
 
 
 class Trail(Struct, frozen=True, kw_only=True):
-    """What happened to one replica so far."""
+    """The restart and failure history of one replica."""
 
     about: str = ""
-    """The revision and specification it speaks of."""
+    """The revision and spec hash that this record applies to."""
     life: str = ""
     since: float = 0.0
-    """When this life was first seen."""
+    """When the current process was first seen."""
     gone_at: float | None = None
     """When its process was first seen to be gone."""
     is_over: bool = False
-    """Whether the end of this life was counted, or an unhealthy life given up."""
+    """Whether this process's exit or failed health check was already counted."""
     is_started: bool = False
-    """Whether this daemon started it and did not see it run since: it may be over in
-    less time than a look takes, and would never be counted."""
+    """Whether the daemon started it but has not seen it running.
+
+    Without this, a process that exits between two observations would not be counted.
+    """
     failures: int = 0
     failed_at: float = 0.0
     problem: str = ""
-    """Why it ended or could not run, last; a good run forgives it."""
+    """The last failure's message; a stable run clears it."""
     asked: float = 0.0
-    """Seconds that whoever refused wants to be left alone."""
+    """The minimum delay in seconds that a registry requested."""
     refused: int = 0
-    """Actions on it that failed in a row; a container that runs forgives them."""
+    """Consecutive failed actions; reset when the container runs."""
     restarts: int = 0
     forgiven: int = 0
-    """Those of the restarts that a good run came after."""
+    """The restart count at the time of the last stable run."""
     shown: tuple[str, bool] = ("", False)
     """State and health as last reported."""
     shown_at: float = 0.0
@@ -69,136 +73,136 @@ class Trail(Struct, frozen=True, kw_only=True):
 
     @property
     def in_a_row(self) -> int:
-        """Return how often it ended or could not run since its last good run.
+        """Return the exits and failed starts since the last stable run.
 
-        Unlike `failures` this counts what Podman repairs, too.
+        Unlike `failures`, this includes Podman's own restarts.
         """
         return max(self.failures, self.refused, self.restarts - self.forgiven)
 
 
 def pause(failures: int) -> float:
-    """Return the seconds to wait after so many failures in a row."""
+    """Return the backoff in seconds after this many consecutive failures."""
     if failures <= 1:
         return 0.0
     doublings = min(failures - 2, DOUBLINGS)
     return min(LONGEST_PAUSE, FIRST_PAUSE * 2.0**doublings)
 
 
-def ready_at(trail: Trail) -> float:
+def ready_at(record: Trail) -> float:
     """Return the earliest time for the next try."""
-    return trail.failed_at + max(pause(trail.failures), trail.asked)
+    return record.failed_at + max(pause(record.failures), record.asked)
 
 
 def follow(
-    trail: Trail, container: Container | None, now: float, *, unhealthy: str = ""
+    record: Trail, container: Container | None, now: float, *, unhealthy: str = ""
 ) -> Trail:
-    """Return the trail after one look at the replica's container.
+    """Return the record updated with an observation of the replica's container.
 
-    ``unhealthy`` is why its probes give it up, "" while they do not.
+    ``unhealthy`` is why its health check failed, or "".
     """
     if container is None:
-        return trail
+        return record
     if container.is_running:
-        return _running(trail, container, now, unhealthy)
-    return _gone(trail, container, now)
+        return _running(record, container, now, unhealthy)
+    return _gone(record, container, now)
 
 
-def patience_until(trail: Trail, container: Container) -> float | None:
-    """Return until when others may still repair a process that is gone, else None."""
-    if trail.is_over or trail.gone_at is None:
+def patience_until(record: Trail, container: Container) -> float | None:
+    """Return until when Podman may still restart an exited process, or None."""
+    if record.is_over or record.gone_at is None:
         return None
-    return trail.gone_at + _patience(container)
+    return record.gone_at + _grace_period(container)
 
 
-def adopted(trail: Trail, container: Container, now: float) -> Trail:
-    """Return the trail of a container that runs since before anybody looked."""
-    return replace(trail, life=container.life, since=now - STEADY_AFTER)
+def adopted(record: Trail, container: Container, now: float) -> Trail:
+    """Return the record for a container that was running before it was observed."""
+    return replace(record, life=container.life, since=now - STEADY_AFTER)
 
 
-def started(trail: Trail, now: float) -> Trail:
-    """Return the trail after this daemon started the container."""
-    return replace(trail, since=now, gone_at=None, is_over=False, is_started=True)
+def started(record: Trail, now: float) -> Trail:
+    """Return the record after the daemon has started the container."""
+    return replace(record, since=now, gone_at=None, is_over=False, is_started=True)
 
 
-def steady_at(trail: Trail) -> float:
-    """Return when the present run counts as one that lasts."""
-    return trail.since + STEADY_AFTER
+def steady_at(record: Trail) -> float:
+    """Return when the current process reaches the minimum uptime."""
+    return record.since + STEADY_AFTER
 
 
 def ending(container: Container) -> str:
-    """Return how the last run of a container ended, as people would say it."""
+    """Return why a container last exited, as a message for users."""
     if container.is_lost:
         return "its process is gone and Podman did not notice"
     return container.ending or f"ended with exit code {container.exit_code}"
 
 
-def failed(trail: Trail, problem: str, now: float, asked: float = 0.0) -> Trail:
-    """Return the trail after an action did not succeed."""
-    after = _failed(trail, problem, now)
-    return replace(after, refused=trail.refused + 1, asked=asked)
+def failed(record: Trail, problem: str, now: float, asked: float = 0.0) -> Trail:
+    """Return the record after a failed action."""
+    after = _failed(record, problem, now)
+    return replace(after, refused=record.refused + 1, asked=asked)
 
 
-def _running(trail: Trail, container: Container, now: float, unhealthy: str) -> Trail:
-    if container.life != trail.life:
-        was_good = now - trail.since >= GOOD_RUN
-        # What this daemon started ended for a reason that is known already.
-        ending = "" if trail.is_started or not trail.life else container.ending
-        trail = replace(
-            trail,
-            restarts=trail.restarts + (1 if trail.life else 0),
-            forgiven=trail.restarts if was_good else trail.forgiven,
-            problem=ending or trail.problem,
+def _running(record: Trail, container: Container, now: float, unhealthy: str) -> Trail:
+    if container.life != record.life:
+        was_stable = now - record.since >= GOOD_RUN
+        # If the daemon restarted it, the previous exit's reason is already recorded.
+        reason = "" if record.is_started or not record.life else container.ending
+        record = replace(
+            record,
+            restarts=record.restarts + (1 if record.life else 0),
+            forgiven=record.restarts if was_stable else record.forgiven,
+            problem=reason or record.problem,
             life=container.life,
             since=now,
             gone_at=None,
             is_over=False,
             refused=0,
         )
-    trail = replace(trail, is_started=False)
-    if unhealthy and not trail.is_over:
-        return _counted(trail, unhealthy, now)
-    is_marked = bool(trail.failures or trail.problem)
-    if not unhealthy and is_marked and now - trail.since >= GOOD_RUN:
-        restarts = trail.restarts
-        return replace(trail, failures=0, problem="", is_over=False, forgiven=restarts)
-    return trail
+    record = replace(record, is_started=False)
+    if unhealthy and not record.is_over:
+        return _counted(record, unhealthy, now)
+    is_marked = bool(record.failures or record.problem)
+    if not unhealthy and is_marked and now - record.since >= GOOD_RUN:
+        restarts = record.restarts
+        return replace(record, failures=0, problem="", is_over=False, forgiven=restarts)
+    return record
 
 
-def _gone(trail: Trail, container: Container, now: float) -> Trail:
-    if trail.is_over:
-        return trail
-    if trail.gone_at is None:
-        trail = replace(trail, gone_at=now)
-    gone_at = now if trail.gone_at is None else trail.gone_at
-    if now < gone_at + _patience(container):
-        is_known = bool(trail.life or trail.is_started) and not container.is_lost
-        return replace(trail, problem=ending(container)) if is_known else trail
-    if trail.is_started:
-        again = 1 if trail.life else 0
-        trail = replace(
-            trail,
-            restarts=trail.restarts + again,
+def _gone(record: Trail, container: Container, now: float) -> Trail:
+    if record.is_over:
+        return record
+    if record.gone_at is None:
+        record = replace(record, gone_at=now)
+    gone_at = now if record.gone_at is None else record.gone_at
+    if now < gone_at + _grace_period(container):
+        is_known = bool(record.life or record.is_started) and not container.is_lost
+        return replace(record, problem=ending(container)) if is_known else record
+    if record.is_started:
+        again = 1 if record.life else 0
+        record = replace(
+            record,
+            restarts=record.restarts + again,
             life=container.life,
             is_started=False,
         )
-    elif not trail.life:
-        # Never seen to run: the device rebooted, or this daemon just started.
-        return replace(trail, is_over=True)
-    return _counted(trail, ending(container), now)
+    elif not record.life:
+        # Never seen running: the device rebooted, or the daemon just started.
+        return replace(record, is_over=True)
+    return _counted(record, ending(container), now)
 
 
-def _patience(container: Container) -> float:
+def _grace_period(container: Container) -> float:
     if container.is_lost:
         return LOST_AFTER
     return REPAIR_GRACE if container.repair_pending else 0.0
 
 
-def _counted(trail: Trail, problem: str, now: float) -> Trail:
-    was_good = now - trail.since >= GOOD_RUN
-    count = 1 if was_good else trail.failures + 1
-    return replace(_failed(trail, problem, now), failures=count, is_over=True)
+def _counted(record: Trail, problem: str, now: float) -> Trail:
+    was_stable = now - record.since >= GOOD_RUN
+    count = 1 if was_stable else record.failures + 1
+    return replace(_failed(record, problem, now), failures=count, is_over=True)
 
 
-def _failed(trail: Trail, problem: str, now: float) -> Trail:
-    count = trail.failures + 1
-    return replace(trail, failures=count, failed_at=now, problem=problem)
+def _failed(record: Trail, problem: str, now: float) -> Trail:
+    count = record.failures + 1
+    return replace(record, failures=count, failed_at=now, problem=problem)

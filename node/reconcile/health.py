@@ -1,11 +1,11 @@
-"""Says whether a replica works, from the outcomes of its probes, and when to ask next.
+"""Turns health check results into a readiness and liveness verdict.
 
-- *starting* until the first success; *healthy* from then on until ``fail_after``
-  failures in a row make it *unhealthy*; one success makes it healthy again.
-- Before the first success it is asked quickly (50 ms, 100 ms, 200 ms, … up to
-  ``every``), so that a deploy is not kept waiting for the next beat. These extra
-  questions only ever help: until then a failure counts at most once in each ``every``,
-  and not at all within ``start_period``.
+- A replica is *starting* until its first success. It is then *healthy* until
+  ``fail_after`` consecutive failures make it *unhealthy*; one success reverts that.
+- Until the first success, probes run quickly (50 ms, 100 ms, 200 ms, … up to
+  ``every``), so a deploy does not wait for a full interval. These extra probes cannot
+  fail a replica sooner: a failure counts at most once per ``every``, and not at all
+  during ``start_period``.
 """
 
 from msgspec import Struct
@@ -17,29 +17,28 @@ from node.reconcile.backoff import Trail
 from node.rollout.trial import Look
 
 FIRST_AFTER = 0.05
-"""Seconds from a start to the first probe; a small web server answers after 6 ms, so
-sooner would mostly be asked twice."""
+"""Seconds from start to the first probe; a small web server needs 6 ms to be ready."""
 
 
 class Pulse(Struct, frozen=True, kw_only=True):
-    """What the probes of one life of a container have shown so far."""
+    """The health check state of one container process."""
 
     started_at: float
     next_at: float
     gap: float = FIRST_AFTER
-    """Seconds between the last two questions before the first success."""
+    """Seconds between the last two probes, until the first success."""
     counted_at: float
     """When a failure last counted, or the end of the start period."""
     failures: int = 0
     verdict: Verdict = "starting"
     has_worked: bool = False
-    """Whether a probe ever succeeded in this life."""
+    """Whether any probe of this process has succeeded."""
     reason: str = ""
-    """What the last failure said."""
+    """The last failure's message."""
 
 
 def begin(now: float, health: Health) -> Pulse:
-    """Return the pulse of a container that was just seen to run."""
+    """Return the probe state of a container that was just seen running."""
     return Pulse(
         started_at=now,
         next_at=now + min(FIRST_AFTER, health.every),
@@ -47,68 +46,70 @@ def begin(now: float, health: Health) -> Pulse:
     )
 
 
-def record(pulse: Pulse, health: Health, now: float, problem: str) -> Pulse:
-    """Return the pulse after a probe that ended ``now``; "" means it succeeded."""
+def record(state: Pulse, health: Health, now: float, problem: str) -> Pulse:
+    """Return the state after a probe; an empty ``problem`` means success."""
     if not problem:
         return replace(
-            pulse,
-            next_at=_next_beat(now, health),
+            state,
+            next_at=_next_probe_at(now, health),
             counted_at=now,
             failures=0,
             verdict="healthy",
             has_worked=True,
             reason="",
         )
-    pulse = _count(pulse, health, now)
-    return replace(_again(pulse, health, now), reason=problem)
+    state = _count(state, health, now)
+    return replace(_schedule_retry(state, health, now), reason=problem)
 
 
-def complaint(pulse: Pulse, health: Health) -> str:
-    """Return why a replica is unhealthy, and what helps one that starts slowly."""
-    said = f"unhealthy: {pulse.reason}" if pulse.reason else "unhealthy"
-    if pulse.has_worked:
-        return said
-    had = f"{health.start_period:g} s" if health.start_period else "none"
-    return f"{said}; if it needs longer to start, raise health.start_period ({had} now)"
+def complaint(state: Pulse, health: Health) -> str:
+    """Return why a replica is unhealthy, with a hint if it never became ready."""
+    reason = f"unhealthy: {state.reason}" if state.reason else "unhealthy"
+    if state.has_worked:
+        return reason
+    period = f"{health.start_period:g} s" if health.start_period else "none"
+    hint = f"if it needs longer to start, raise health.start_period ({period} now)"
+    return f"{reason}; {hint}"
 
 
-def _count(pulse: Pulse, health: Health, now: float) -> Pulse:
-    has_worked = pulse.verdict == "healthy"
-    if not has_worked and now < pulse.counted_at + health.every:
-        return pulse
-    failures = pulse.failures + 1
+def _count(state: Pulse, health: Health, now: float) -> Pulse:
+    is_healthy = state.verdict == "healthy"
+    if not is_healthy and now < state.counted_at + health.every:
+        return state
+    failures = state.failures + 1
     is_down = failures >= health.fail_after
-    verdict: Verdict = "unhealthy" if is_down else pulse.verdict
-    return replace(pulse, failures=failures, counted_at=now, verdict=verdict)
+    verdict: Verdict = "unhealthy" if is_down else state.verdict
+    return replace(state, failures=failures, counted_at=now, verdict=verdict)
 
 
-def _again(pulse: Pulse, health: Health, now: float) -> Pulse:
-    if pulse.verdict != "starting":
-        return replace(pulse, next_at=_next_beat(now, health))
-    gap = min(pulse.gap * 2, health.every)
-    return replace(pulse, gap=gap, next_at=now + gap)
+def _schedule_retry(state: Pulse, health: Health, now: float) -> Pulse:
+    if state.verdict != "starting":
+        return replace(state, next_at=_next_probe_at(now, health))
+    gap = min(state.gap * 2, health.every)
+    return replace(state, gap=gap, next_at=now + gap)
 
 
-def _next_beat(now: float, health: Health) -> float:
-    """Return when to ask next: all that are asked as often are asked together.
+def _next_probe_at(now: float, health: Health) -> float:
+    """Return the next probe time, at least half an interval from now.
 
-    A small device pays for each time it wakes up. After half of a beat at least.
+    Probes with the same interval are aligned, because each wake-up costs a small
+    device.
     """
-    beat = (now + health.every / 2) // health.every + 1
-    return beat * health.every
+    tick = (now + health.every / 2) // health.every + 1
+    return tick * health.every
 
 
-def look_at(status: ReplicaStatus, trail: Trail, pulse: Pulse | None) -> Look:
-    """Return how a replica is doing, by its status, its past and its probes."""
-    is_unhealthy = pulse is not None and pulse.verdict == "unhealthy"
-    probed = pulse.reason if pulse else ""
+def look_at(status: ReplicaStatus, record: Trail, state: Pulse | None) -> Look:
+    """Combine a replica's status, restart record and probe state into a sample."""
+    is_unhealthy = state is not None and state.verdict == "unhealthy"
+    probed = state.reason if state else ""
     return Look(
         slot=status.slot,
         version=status.version,
-        has_begun=bool(trail.life or trail.is_started or trail.failures),
+        has_begun=bool(record.life or record.is_started or record.failures),
         is_healthy=status.healthy,
         is_unhealthy=is_unhealthy,
-        failures=max(trail.failures, trail.restarts),
-        in_a_row=trail.in_a_row,
-        reason=(probed if is_unhealthy else "") or trail.problem or probed,
+        failures=max(record.failures, record.restarts),
+        in_a_row=record.in_a_row,
+        reason=(probed if is_unhealthy else "") or record.problem or probed,
     )

@@ -1,8 +1,8 @@
-"""Slots that something is being done to, until somebody looked at what came of it.
+"""Tracks the slots with actions in progress or with results not yet observed.
 
-What a chain of actions has started is not seen before the next look: until then its
-slot counts as busy, or its container would be taken for stopped, and the lease of a
-``strict`` replica that runs be given back.
+A container that was just started is not visible until the next observation. Until then
+its slot counts as busy. Otherwise it would look stopped, and a running ``strict``
+replica would release its lease.
 """
 
 from collections.abc import Set as AbstractSet
@@ -11,31 +11,31 @@ from msgspec import Struct, field
 
 
 class InFlight(Struct):
-    """The book-keeping of chains, by slot."""
+    """The slots whose action chains are running or not yet observed."""
 
     busy: set[str] = field(default_factory=set)
-    """A chain is at work."""
+    """Slots with a running chain."""
     _unseen: set[str] = field(default_factory=set)
-    """A chain has ended since the last look began."""
+    """Slots whose chain finished after the last observation began."""
 
     def begin(self, slot: str) -> None:
-        """Note that a chain begins."""
+        """Record that a slot's chain has started."""
         self.busy.add(slot)
 
     def end(self, slot: str) -> None:
-        """Note that a chain has ended, well or not."""
+        """Record that a slot's chain has finished or failed."""
         self._unseen.add(slot)
         self.busy.discard(slot)
 
     def look(self) -> AbstractSet[str]:
-        """Return what a look that begins now will show."""
+        """Return the slots whose results an observation starting now will include."""
         return frozenset(self._unseen)
 
-    def looked(self, shown: AbstractSet[str]) -> None:
-        """Note that a look is over which had begun with ``shown``."""
-        self._unseen -= shown
+    def looked(self, observed: AbstractSet[str]) -> None:
+        """Record that an observation of these slots has completed."""
+        self._unseen -= observed
 
     @property
     def uncertain(self) -> frozenset[str]:
-        """Return the slots of which nobody knows for certain what runs in them."""
+        """Return the slots whose actual state is not known for certain."""
         return frozenset(self.busy | self._unseen)

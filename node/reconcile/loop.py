@@ -1,11 +1,12 @@
-"""The loop that makes this device match: look, plan, perform, look again.
+"""The reconcile loop: observe the containers, plan the difference, act, repeat.
 
-Level-triggered: whatever happens only sets "look again"; nothing is carried from one
-look to the next but the history of failures. Chains of actions run beside each other,
-so a slow pull delays no repair, and a newer revision never waits for an older one's.
-A look costs a start of Podman's service, so one is only taken when something happened
-(a document, an end of a process, a chain that finished) or now and then; a probe's
-verdict is planned on the last look.
+It is level-triggered: events only wake it, and only the failure history carries over
+between passes. Action chains run concurrently, so a slow pull delays no restart and a
+new revision never waits for an older one.
+
+An observation starts Podman's service, so it happens only after an event (a document, a
+process exit, a finished chain) or periodically. A health check result is planned on the
+last observation.
 """
 
 import asyncio
@@ -56,18 +57,18 @@ from node.runs.runs import Runs
 
 Clock = Callable[[], float]
 Admit = Callable[[Slot, str, str], Awaitable[None]]
-"""Slot, container, and of a ``strict`` job which attempt it is."""
+"""Called with the slot, the container and, for a ``strict`` job, its attempt."""
 Dismiss = Callable[[str], Awaitable[None]]
 PODMAN_AGAIN = 2.0
-"""Seconds until Podman is asked again after it could not be reached."""
+"""Seconds between retries while Podman is unreachable."""
 LOG_WITHIN = 3.0
-"""Seconds to read why a version failed before it is given up without."""
+"""Seconds to wait for a failed revision's log before rolling back without it."""
 WINDOW_AGAIN = 30.0
-"""Seconds until the clock is asked again whether a window has opened."""
+"""Seconds between checks whether a maintenance window has opened."""
 
 
 class Work(Struct, kw_only=True):
-    """Everything the loop holds; ``clock`` never jumps (CLOCK_BOOTTIME)."""
+    """Makes the containers match the desired state; ``clock`` is CLOCK_BOOTTIME."""
 
     agent: Agent
     runtime: Runtime
@@ -87,102 +88,102 @@ class Work(Struct, kw_only=True):
     told: asyncio.Event
     """Set when there is something new to report."""
     admit: Admit
-    """Asked before each start: a ``strict`` replica needs its lease and its guard."""
+    """Awaited before each start: a ``strict`` replica needs its lease and guard."""
     dismiss: Dismiss | None = None
-    """Waited for before each stop: callers are sent elsewhere."""
+    """Awaited before each graceful stop, to route traffic elsewhere."""
     statuses: tuple[ReplicaStatus, ...] = ()
     stumbled: asyncio.Event = field(default_factory=asyncio.Event)
-    """Set when Podman could not even be looked at."""
+    """Set when Podman could not be queried."""
     _history: History = field(default_factory=dict)
     _flight: InFlight = field(default_factory=InFlight)
     _pulls: dict[str, asyncio.Task[None]] = field(default_factory=dict)
-    _sighting: Sighting = field(default_factory=Sighting)
-    _is_turning: bool = False
+    _snapshot: Sighting = field(default_factory=Sighting)
+    _is_reconciling: bool = False
     _hours_at: float = float("inf")
-    """When something is to rest, or to run again."""
-    _condemning: set[str] = field(default_factory=set)
-    """Slots that failed, and of which somebody finds out why."""
+    """When the next replica's active hours start or end."""
+    _diagnosing: set[str] = field(default_factory=set)
+    """Failed slots whose log or image is being examined."""
 
     @property
     def is_busy(self) -> bool:
-        """Return whether containers are being looked at or changed at this moment."""
-        return self._is_turning or bool(self._flight.busy)
+        """Return whether containers are being observed or changed right now."""
+        return self._is_reconciling or bool(self._flight.busy)
 
     @property
     def ports(self) -> tuple[Port, ...]:
-        """Return the host ports that are ours: Podman listens on them as well."""
-        containers = self._sighting.containers
-        held = [each.ports for each in containers if not each.has_never_run]
+        """Return the host ports of Tutti's containers, on which Podman listens."""
+        containers = self._snapshot.containers
+        bound = [each.ports for each in containers if not each.has_never_run]
         replicas = (*self.agent.replicas(), *self.agent.older())
         wanted = [each.workload.ports for each in replicas]
-        return tuple(port for ports in (*held, *wanted) for port in ports)
+        return tuple(port for ports in (*bound, *wanted) for port in ports)
 
     async def run(self) -> None:
-        """Work until cancelled."""
+        """Reconcile until cancelled."""
         async with asyncio.TaskGroup() as group:
             while True:
                 self.bell.answer()
-                self._is_turning = True
-                wake_at = await self._turn(group)
-                self._is_turning = False
-                await asyncio.sleep(0)  # what was begun goes before the next look
+                self._is_reconciling = True
+                wake_at = await self._reconcile(group)
+                self._is_reconciling = False
+                await asyncio.sleep(0)  # let the new tasks run before the next pass
                 await self.bell.wait(wake_at - self.clock())
 
-    async def _turn(self, group: asyncio.TaskGroup) -> float:
-        """Look, plan and begin what is due; return when to come back at the latest."""
+    async def _reconcile(self, group: asyncio.TaskGroup) -> float:
+        """Run one reconcile pass; return the latest time for the next one."""
         self.agent.change_in_time()
         self.agent.staged.count(self.clock())
         newer, standbys = self.agent.replicas(), self.agent.standbys()
         older = self.agent.older()
         try:
-            await self._look((*older, *newer, *standbys))
+            await self._observe((*older, *newer, *standbys))
         except EdgeError as error:
             self.agent.tell("failed", "podman", str(error))
             self.stumbled.set()
             return self.clock() + PODMAN_AGAIN
-        now, here = self.clock(), self._sighting.containers
-        newer = self.runs.turn(newer, here, self._flight.uncertain, self._history)
+        now, containers = self.clock(), self._snapshot.containers
+        newer = self.runs.turn(newer, containers, self._flight.uncertain, self._history)
         self.runs.only(self.agent.deployed())
         newer = order.held_back(self._in_hours(newer), self.statuses)
-        newer = order.after_removed(newer, here)
-        # Where both copies ask for one container, the newer one's check is the last.
+        newer = order.after_removed(newer, containers)
+        # If blue and green share a container, green's health check wins.
         replicas = (*older, *newer)
-        self.storage.watch(storage_limits.limits(replicas, here, self.host))
-        # Nobody is judged by another version's check.
-        self.probing.keep(group, replicas, here, self.host)
+        self.storage.watch(storage_limits.limits(replicas, containers, self.host))
+        # Each container is probed with its own revision's health check.
+        self.probing.keep(group, replicas, containers, self.host)
         renewed = {f"{planner.PULL}{each}" for each in self.fetching.renewed()}
         self._history = {k: v for k, v in self._history.items() if k not in renewed}
         observed = self._observed(standbys)
         plan = planner.plan(replicas, observed, self._history, self.host, now)
         self._history = plan.history
-        failing = self._judge(group, plan, newer, now)
-        self._notice(group, plan, newer)
+        failing = self._evaluate_bake(group, plan, newer, now)
+        self._detect_crash_loops(group, plan, newer)
         for chain in plan.chains:
-            if chain.key not in failing:  # no repair of what is given up
+            if chain.key not in failing:  # do not restart a failed revision
                 self._begin(group, chain)
-        self._end_pulls(plan)
-        self._suspect(group, plan, replicas, now)
-        self._tell(plan)
-        self._show()
-        collect_at = self._collect(group, (*replicas, *standbys), observed, now)
-        return min(*self._wakes(plan, now), collect_at)
+        self._cancel_unneeded_pulls(plan)
+        self._check_failing_images(group, plan, replicas, now)
+        self._update_statuses(plan)
+        self._publish_observed()
+        collect_at = self._collect_image(group, (*replicas, *standbys), observed, now)
+        return min(*self._wake_times(plan, now), collect_at)
 
     def _in_hours(self, replicas: tuple[Replica, ...]) -> tuple[Replica, ...]:
-        """Return these with those that rest now."""
+        """Return the replicas, with those outside their active hours paused."""
         self._hours_at = float("inf")
         if all(each.workload.hours is None for each in replicas):
             return replicas
-        running = {e.slot for e in self._sighting.containers if e.is_running}
+        running = {e.slot for e in self._snapshot.containers if e.is_running}
         now = self.runs.now()
         if (next_at := hours.changes_at(replicas, now.wall)) is not None:
             self._hours_at = now.since_boot + next_at - now.wall
         return hours.resting(replicas, now.wall, running, has_clock=now.has_clock)
 
-    def _show(self) -> None:
-        """Let the site decide by what runs here now."""
+    def _publish_observed(self) -> None:
+        """Publish the observed state, and wake the loops that depend on it."""
         self.agent.here = Here(
-            containers=self._sighting.containers,
-            images=self._sighting.images,
+            containers=self._snapshot.containers,
+            images=self._snapshot.images,
             busy=self._flight.uncertain,
             statuses=self.statuses,
         )
@@ -190,8 +191,8 @@ class Work(Struct, kw_only=True):
         self.bell.traffic.set()
         self.bell.functions.set()
 
-    def _wakes(self, plan: Plan, now: float) -> Iterable[float]:
-        """Yield the times at which something is due though nothing happens."""
+    def _wake_times(self, plan: Plan, now: float) -> Iterable[float]:
+        """Yield the times at which a pass is due even without an event."""
         yield now + self.resync_every
         yield self._hours_at
         if plan.wake_at is not None:
@@ -199,137 +200,140 @@ class Work(Struct, kw_only=True):
         verdict_at = self.agent.staged.trials.wake_at()
         if verdict_at is not None and verdict_at > now:  # else its log is being read
             yield verdict_at
-        leaves_at = self.agent.staged.leaves_at()
-        if leaves_at is not None:
-            yield leaves_at
+        expires_at = self.agent.staged.leaves_at()
+        if expires_at is not None:
+            yield expires_at
         if self.agent.later:
             yield now + WINDOW_AGAIN
 
-    def _collect(
+    def _collect_image(
         self,
         group: asyncio.TaskGroup,
         replicas: Iterable[Replica],
         observed: Observed,
         now: float,
     ) -> float:
-        """Remove one image that nothing needs, when nothing else is to do.
+        """Garbage-collect one unused image if idle; return when to check again."""
+        used, space = self._snapshot.used, observed.room or self.room()
+        candidate = self.collection.ripe(replicas, used, space, now)
+        if (
+            candidate.image and not self._flight.busy
+        ):  # otherwise a finishing chain wakes the loop
+            self._flight.begin(f"{KEY}{candidate.image}")
+            group.create_task(self._remove(candidate))
+        return candidate.wake_at if candidate.wake_at is not None else float("inf")
 
-        Returns when to look at them again.
-        """
-        used, room = self._sighting.used, observed.room or self.room()
-        ripe = self.collection.ripe(replicas, used, room, now)
-        if ripe.image and not self._flight.busy:  # else what ends brings us back
-            self._flight.begin(f"{KEY}{ripe.image}")
-            group.create_task(self._remove(ripe))
-        return ripe.wake_at if ripe.wake_at is not None else float("inf")
-
-    async def _remove(self, ripe: Ripe) -> None:
+    async def _remove(self, candidate: Ripe) -> None:
         try:
-            await self.collection.remove(ripe, self.clock())
+            await self.collection.remove(candidate, self.clock())
         except EdgeError as error:
-            self.agent.tell("failed", f"{KEY}{ripe.image}", str(error))
+            self.agent.tell("failed", f"{KEY}{candidate.image}", str(error))
         finally:
-            self._flight.end(f"{KEY}{ripe.image}")
+            self._flight.end(f"{KEY}{candidate.image}")
             self.bell.look()
 
-    def _judge(
+    def _evaluate_bake(
         self,
         group: asyncio.TaskGroup,
         plan: Plan,
         replicas: Iterable[Replica],
         now: float,
     ) -> AbstractSet[str]:
-        """Look at what is on trial; return the slots whose version has failed."""
+        """Evaluate the baking slots; return those whose revision has failed."""
         watched = self.agent.staged.trials.book.watched
         if not watched:
             return frozenset()
-        on_trial = [each for each in plan.statuses if each.slot in watched]
-        looks = [self._look_at(each, plan) for each in on_trial]
-        found = self.agent.watch(looks, now)
-        if found.proved:
+        baking = [item for item in plan.statuses if item.slot in watched]
+        samples = [self._health_sample(item, plan) for item in baking]
+        results = self.agent.watch(samples, now)
+        if results.proved:
             self.bell.plan()
-        for each in replicas:
-            if each.slot in found.failing and each.slot not in self._condemning:
-                self._condemning.add(each.slot)
-                group.create_task(self._condemn(each, found.failing[each.slot]))
-        return found.failing.keys()
+        for item in replicas:
+            if item.slot in results.failing and item.slot not in self._diagnosing:
+                self._diagnosing.add(item.slot)
+                group.create_task(self._fail_revision(item, results.failing[item.slot]))
+        return results.failing.keys()
 
-    def _notice(
+    def _detect_crash_loops(
         self, group: asyncio.TaskGroup, plan: Plan, replicas: Iterable[Replica]
     ) -> None:
-        """Have it told what ends again and again though no rollout judges it."""
-        without = {
+        """Report crash loops of replicas that have no bake time."""
+        unwatched = {
             slot: place
             for slot, place in self.agent.places.items()
             if not self.agent.has_trials(place)
         }
-        looks = [self._look_at(e, plan) for e in plan.statuses if e.slot in without]
-        found = self.agent.staged.loops.look(looks)
-        for each in replicas:
-            if each.slot in found and each.slot not in self._condemning:
-                self._condemning.add(each.slot)
-                group.create_task(self._tell_loop(each, found[each.slot]))
+        samples = [
+            self._health_sample(e, plan) for e in plan.statuses if e.slot in unwatched
+        ]
+        looping = self.agent.staged.loops.look(samples)
+        for replica in replicas:
+            if replica.slot in looping and replica.slot not in self._diagnosing:
+                self._diagnosing.add(replica.slot)
+                group.create_task(
+                    self._report_crash_loop(replica, looping[replica.slot])
+                )
 
-    async def _tell_loop(self, replica: Replica, reason: str) -> None:
+    async def _report_crash_loop(self, replica: Replica, reason: str) -> None:
         try:
             log = await self._last_lines(replica)
             self.agent.staged.tell_loop(replica.slot, replica.version, reason, log)
         finally:
-            self._condemning.discard(replica.slot)
-        self.bell.plan()  # its image may have to be looked at as well
+            self._diagnosing.discard(replica.slot)
+        self.bell.plan()  # its image may need a corruption check too
         self.told.set()
 
-    def _look_at(self, status: ReplicaStatus, plan: Plan) -> Look:
+    def _health_sample(self, status: ReplicaStatus, plan: Plan) -> Look:
         if status.slot in self.runs.stands:
             return run_step.look_at(status)
-        trail = plan.history[status.slot]
-        found = health.look_at(status, trail, self.probing.pulses.get(trail.life))
-        # What rests proves nothing: its trial goes on when its hours begin.
-        return replace(found, is_healthy=False) if status.state == "ready" else found
+        record = plan.history[status.slot]
+        sample = health.look_at(status, record, self.probing.pulses.get(record.life))
+        # A paused replica is not tested; its bake time resumes with its active hours.
+        return replace(sample, is_healthy=False) if status.state == "ready" else sample
 
-    async def _condemn(self, replica: Replica, reason: str) -> None:
-        """Read why a version failed, while its container is there; then give it up.
+    async def _fail_revision(self, replica: Replica, reason: str) -> None:
+        """Read a failed revision's log while its container exists, then roll back.
 
-        Where the disk damaged its image, that is no fault of the version.
+        If its image turns out to be corrupt on disk, the revision is not marked failed.
         """
         try:
             log = await self._last_lines(replica)
-            if mending.is_suspicious(f"{reason}\n{log}") and await self._mended(
+            if mending.is_suspicious(f"{reason}\n{log}") and await self._repair_images(
                 replica
             ):
                 return
             self.agent.condemn(replica.slot, reason, log, replica.version)
         finally:
-            self._condemning.discard(replica.slot)
+            self._diagnosing.discard(replica.slot)
         self.bell.look()
         self.told.set()
 
-    def _suspect(
+    def _check_failing_images(
         self,
         group: asyncio.TaskGroup,
         plan: Plan,
         replicas: Iterable[Replica],
         now: float,
     ) -> None:
-        """Have the image looked at of what keeps failing: the disk may be the cause."""
-        for each in replicas:
-            images = container_spec.image_ids(each, self.host.architecture)
+        """Check the images of repeatedly failing replicas for disk corruption."""
+        for replica in replicas:
+            images = container_spec.image_ids(replica, self.host.architecture)
             failures = (
-                plan.history[each.key].failures if each.key in plan.history else 0
+                plan.history[replica.key].failures if replica.key in plan.history else 0
             )
-            is_due = any(self.mending.is_due(one, failures, now) for one in images)
-            if is_due and each.slot not in self._condemning:
-                self._condemning.add(each.slot)
-                group.create_task(self._examine(each))
+            is_due = any(self.mending.is_due(image, failures, now) for image in images)
+            if is_due and replica.slot not in self._diagnosing:
+                self._diagnosing.add(replica.slot)
+                group.create_task(self._examine(replica))
 
     async def _examine(self, replica: Replica) -> None:
         try:
-            await self._mended(replica)
+            await self._repair_images(replica)
         finally:
-            self._condemning.discard(replica.slot)
+            self._diagnosing.discard(replica.slot)
 
-    async def _mended(self, replica: Replica) -> bool:
-        """Return whether an image was damaged; then all begins anew with another."""
+    async def _repair_images(self, replica: Replica) -> bool:
+        """Repair a replica's corrupt image and reset the backoff; return if one was."""
         wanted = platforms.wanted(replica.workload, self.host.architecture)
         for image_id, (image, platform) in wanted.items():
             pull = Pull(image=image, platform=platform, reason="damaged")
@@ -342,51 +346,53 @@ class Work(Struct, kw_only=True):
 
     async def _last_lines(self, replica: Replica) -> str:
         spec = container_spec.digest(replica, self.host)
-        for each in self._sighting.containers:
+        for each in self._snapshot.containers:
             if each.slot == replica.slot and each.spec == spec:
-                with suppress(EdgeError, TimeoutError):  # its reason must do
+                with suppress(
+                    EdgeError, TimeoutError
+                ):  # report the failure without a log
                     async with asyncio.timeout(LOG_WITHIN):
                         log = await self.runtime.log(each.id, lines=failures.LINES_MAX)
                         return failures.last_lines(log)
         return ""
 
-    async def _look(self, replicas: Iterable[Replica]) -> None:
+    async def _observe(self, replicas: Iterable[Replica]) -> None:
         if not self.bell.wants_look:
             return
-        self.bell.wants_look = False  # what happens from here on is for the next look
-        shown = self._flight.look()
+        self.bell.wants_look = False  # later events request a new observation
+        finished = self._flight.look()
         images = needed.of(replicas, self.host.architecture)
         try:
-            sighting = await self.runtime.observe(images)
+            snapshot = await self.runtime.observe(images)
         except EdgeError:
             self.bell.wants_look = True
             raise
-        kept, agent = self.agent.untouchable(), self.agent
+        frozen, agent = self.agent.untouchable(), self.agent
         lost = agent.staged.lost(agent.places, agent.revisions)
-        known = (
+        managed = (
             each
-            for each in sighting.containers
-            if each.slot not in kept and (each.slot, each.version) not in lost
+            for each in snapshot.containers
+            if each.slot not in frozen and (each.slot, each.version) not in lost
         )
-        self._sighting = replace(sighting, containers=tuple(known))
-        self._flight.looked(shown)
-        self.watch.only({each.pid for each in sighting.containers if each.is_running})
+        self._snapshot = replace(snapshot, containers=tuple(managed))
+        self._flight.looked(finished)
+        self.watch.only({each.pid for each in snapshot.containers if each.is_running})
 
     def _observed(self, standbys: tuple[Replica, ...]) -> Observed:
         return Observed(
             standbys=standbys,
-            sighting=self._sighting,
+            sighting=self._snapshot,
             provided=self.vault.provided(),
             verdicts=self.probing.verdicts(),
             complaints=self.probing.complaints(),
             excess=self.storage.excess,
-            # A look that began before a chain's end may show what it stopped as ended.
+            # An observation that began before a chain finished may be out of date.
             busy=self._flight.uncertain,
             room=self.room(),
             sizes=self.fetching.needed,
             jobs=self.runs.stands,
             steps={f"{planner.PULL}{k}": v for k, v in self.fetching.steps.items()},
-            # Without a clock of its own a device still knows what has passed for sure.
+            # If the clock is not set, the time floor is a safe lower bound.
             clock=max(self.agent.device.clock(), self.agent.ledger.floor),
         )
 
@@ -397,13 +403,13 @@ class Work(Struct, kw_only=True):
             self._pulls[chain.key] = task
             task.add_done_callback(lambda _: self._pulls.pop(chain.key, None))
 
-    def _end_pulls(self, plan: Plan) -> None:
-        """End the pulls that nobody needs any more: they may take hours."""
+    def _cancel_unneeded_pulls(self, plan: Plan) -> None:
+        """Cancel the pulls that are no longer needed; they may take hours."""
         for key in self._pulls.keys() - plan.history.keys():
             self._pulls[key].cancel()
 
     async def _perform(self, chain: Chain) -> None:
-        """Perform a chain; its failure is remembered for the back-off and told."""
+        """Perform a chain; log a failure and record it for the backoff."""
         try:
             self._check_secrets(chain)
             for action in chain.actions:
@@ -412,10 +418,14 @@ class Work(Struct, kw_only=True):
                     self.agent.tell("remark", chain.key, remark)
         except (EdgeError, OSError) as error:
             self._history = outcome.failed(
-                self._history, chain, str(error), self.clock(), _asked(chain, error)
+                self._history,
+                chain,
+                str(error),
+                self.clock(),
+                _retry_after(chain, error),
             )
             self.agent.tell("failed", chain.key, str(error))
-            await self._end_orphans()
+            await self._kill_orphans()
         else:
             self._history = outcome.performed(self._history, chain, self.clock())
         finally:
@@ -423,22 +433,22 @@ class Work(Struct, kw_only=True):
             self.bell.look()
 
     def _check_secrets(self, chain: Chain) -> None:
-        """Raise now, while the old copy runs, when its successor would lack secrets."""
+        """Raise before the old replica stops if the new one's secrets are unusable."""
         for action in chain.actions:
             if isinstance(action, Provide):
                 self.agent.open_secrets(action.replica)
 
     async def _act(self, action: Action) -> tuple[str, ...]:
-        """Perform an action with what has to be done before it."""
+        """Perform an action, including its preparation."""
         if isinstance(action, Start):
-            await self._admit(action)
+            await self._prepare_start(action)
         if isinstance(action, Stop) and self.dismiss and not action.is_immediate:
             await self.dismiss(action.container)
         if not isinstance(action, Pull):
             return await self._do(action)
         if platforms.is_unread(action.platform):  # the next plan knows it by its ID
-            found = await self.fetching.identify(action)
-            self.agent.learn_image(action.platform.manifest, found)
+            image_id = await self.fetching.identify(action)
+            self.agent.learn_image(action.platform.manifest, image_id)
             return ()
         await self.collection.expect(action)
         try:
@@ -448,41 +458,43 @@ class Work(Struct, kw_only=True):
             raise
         return ()
 
-    async def _admit(self, start: Start) -> None:
-        """Wait for who has a say before a start, and remember it."""
+    async def _prepare_start(self, start: Start) -> None:
+        """Wait until the start is allowed, and record it."""
         await self.admit(start.slot, start.container, self.runs.note(start.slot))
         self.agent.staged.begin(start.slot, start.version)
-        self.runs.begin(start.slot, start.version)  # the last word before it starts
+        self.runs.begin(
+            start.slot, start.version
+        )  # must be the last step before the start
 
-    async def _end_orphans(self) -> None:
-        """Make room where a container that Podman forgot may be in the way."""
+    async def _kill_orphans(self) -> None:
+        """Kill containers that Podman has lost, which may still hold ports."""
         running = processes.monitors(f"{container_spec.PREFIX}-")
         try:
-            sighting = await self.runtime.observe(())
+            snapshot = await self.runtime.observe(())
         except EdgeError:
             return
-        known = (each.id for each in sighting.containers)
+        known = (each.id for each in snapshot.containers)
         for orphan in processes.unknown(running, known):
-            self.agent.tell("orphan", orphan.name, "Podman forgot it: it is ended")
+            self.agent.tell("orphan", orphan.name, "killed: Podman lost track of it")
             processes.end(orphan)
 
     async def _do(self, action: Action) -> tuple[str, ...]:
         opened = self.agent.open_secrets
         return await perform.perform(action, self.runtime, self.vault, opened)
 
-    def _tell(self, plan: Plan) -> None:
-        before = {each.slot: each.restarts for each in self.statuses}
-        for each in plan.statuses:
-            if each.restarts > before.get(each.slot, each.restarts):
-                self.agent.tell("restarted", each.slot, f"restart {each.restarts}")
+    def _update_statuses(self, plan: Plan) -> None:
+        before = {status.slot: status.restarts for status in self.statuses}
+        for status in plan.statuses:
+            if status.restarts > before.get(status.slot, status.restarts):
+                self.agent.tell("restarted", status.slot, f"restart {status.restarts}")
         if plan.statuses != self.statuses:
             self.statuses = plan.statuses
             self.told.set()
-            if any(each.workload.needs for each in self.agent.replicas()):
-                self.bell.plan()  # others may wait for one that is healthy now
+            if any(status.workload.needs for status in self.agent.replicas()):
+                self.bell.plan()  # a replica that others need may be healthy now
 
 
-def _asked(chain: Chain, error: Exception) -> float:
-    """Return the seconds that a registry wants to be left alone."""
+def _retry_after(chain: Chain, error: Exception) -> float:
+    """Return the delay in seconds that a registry requested, or 0."""
     is_pull = chain.key.startswith(planner.PULL)
     return error.retry_after if is_pull and isinstance(error, TemporaryError) else 0.0

@@ -1,16 +1,15 @@
-"""Decides what one replica needs next: its containers compared with what is wanted.
+"""Decides the next actions for one replica, by comparing it with its containers.
 
-- What must wait (for a secret, for its image) is not started; what runs is left alone.
-  Its image is fetched meanwhile.
-- The new container is created, then the old one stopped, then the new one started:
-  never two of one slot at once, and what cannot even be created stops nothing.
-- Only where a rollout starts first, the old one serves on beside the new one until that
-  is healthy. What a slot goes back from is a newer one: it leaves at once. So does one
-  with image volumes when only a secret changed: a second copy would lack its data.
-- One that ended, or is unhealthy, is started again when `backoff` allows.
-- One that wrote more than it may is removed at once, and made anew in the same way.
-- One whose process is gone while Podman believes in it, or that Podman cannot start in
-  its state, is made anew.
+- A replica that waits (for a secret or its image) is not started, and its running
+  container is left alone. Its image is pulled meanwhile.
+- An update creates the new container, stops the old one, then starts the new one. So a
+  slot never runs twice, and a container that cannot be created stops nothing.
+- In a start-first rollout, the old container serves until the new one is healthy. A
+  rollback stops the newer one at once. So does a secret change for a container with
+  image volumes, because a second container would lack its data.
+- An exited or unhealthy container is restarted when `backoff` allows.
+- A container over its storage limit is removed at once, and recreated with backoff.
+- A container that Podman wrongly reports as running, or cannot start, is recreated.
 """
 
 from collections.abc import Iterable, Mapping
@@ -36,38 +35,40 @@ from node.containers.replica import PASSING, STARTABLE, Container, Replica, Verd
 from node.reconcile import backoff
 from node.reconcile.backoff import Trail
 
-WILDCARDS = frozenset({"", "0.0.0.0", "::"})  # noqa: S104 - what people write for "all"
+WILDCARDS = frozenset({"", "0.0.0.0", "::"})  # noqa: S104 - the spellings of "all addresses"
 LOOK_AGAIN = 0.25
-"""Seconds until a look at what Podman is busy changing: its repair takes about 0.15 s,
-and until the new process is seen nobody watches it."""
+"""Seconds between observations while Podman is restarting or stopping a container.
+
+A restart takes about 0.15 s, and the new process is not watched until it is observed.
+"""
 
 
 class Case(Struct, frozen=True, kw_only=True):
-    """One replica and all that bears on it at one moment."""
+    """One replica and its containers, as input for planning its next step."""
 
     replica: Replica
     host: Host
     current: Container | None
-    """The container that is what is wanted."""
+    """The container that matches the replica's spec."""
     others: tuple[Container, ...] = ()
-    """Containers of this slot that have to go."""
+    """The slot's other containers, which must be removed."""
     neighbours: tuple[Container, ...] = ()
-    """Running containers of ours in other slots: they may hold a port."""
+    """Running containers of other slots, which may hold a port that it needs."""
     going: frozenset[str] = frozenset()
-    """IDs of those neighbours that will not stay."""
+    """The IDs of the containers that will be removed."""
     has_image: bool = True
     provided: Mapping[str, str] = field(default_factory=dict)
     """Container name → digest of the secrets that are in the vault for it."""
     excess: str = ""
-    """Why `current` has to go with all that it wrote, "" if it may stay."""
+    """Why `current` must be removed for exceeding its storage limit, or ""."""
     verdict: Verdict | None = None
-    """What the probes say of this life of `current`, None before the first."""
+    """The health verdict of `current`; None before its first probe."""
     trail: Trail
     now: float
 
     @property
     def kept(self) -> Container | None:
-        """Return `current` unless it is beyond a start: then it is made anew."""
+        """Return `current` if it is usable, or None if it must be recreated."""
         current = None if self.excess else self.current
         if current is None or current.is_running:
             return current
@@ -76,12 +77,12 @@ class Case(Struct, frozen=True, kw_only=True):
 
     @property
     def name(self) -> str:
-        """Return the name the wanted container has or will have."""
+        """Return the name of the desired container, existing or not."""
         return self.kept.name if self.kept else container_spec.name(self.replica)
 
     @property
     def bridge(self) -> Container | None:
-        """Return the older container that serves until the wanted one is healthy."""
+        """Return the older container that serves until the new one is healthy."""
         if not self.replica.starts_first:
             return None
         older = [
@@ -91,7 +92,7 @@ class Case(Struct, frozen=True, kw_only=True):
             and each.version < self.replica.version
             and not self._hands_over_volumes(each)
         ]
-        # Of two, the newer one was on its way when it was overtaken itself.
+        # If there are two, the newer one was superseded before it became healthy.
         return min(older, key=lambda each: (each.version, each.name), default=None)
 
     def _hands_over_volumes(self, old: Container) -> bool:
@@ -110,129 +111,133 @@ class Case(Struct, frozen=True, kw_only=True):
 
 
 class Step(Struct, frozen=True, kw_only=True):
-    """What to do for a replica now, and what to say of it."""
+    """The next actions for a replica, and the status to report."""
 
     state: ReplicaState
     actions: tuple[Action, ...] = ()
     is_healthy: bool = False
     reason: str = ""
     wake_at: float | None = None
-    """When to look again though nothing happens, by the clock of ``now``."""
+    """When to reconcile again even without an event, by the clock of ``now``."""
     needs_image: bool = False
 
 
-def decide(case: Case) -> Step:
-    """Return the next step; no actions means nothing can or need be done now."""
-    return _resting(case) if case.replica.rests else _decide(case)
+def decide(inputs: Case) -> Step:
+    """Return a service replica's next step; it has no actions if none are due."""
+    return _paused(inputs) if inputs.replica.rests else _decide(inputs)
 
 
-def _decide(case: Case) -> Step:
-    if case.current and case.current.is_running:
-        if case.excess:  # at once: the disk may be full before the next try is due
-            gone = leave(case.current, case.excess, case.provided)
-            return Step(state="stopping", reason=case.excess, actions=gone)
-        return _running(case, case.current)
-    if not case.image_id:
-        architecture = case.host.architecture
+def _decide(inputs: Case) -> Step:
+    if inputs.current and inputs.current.is_running:
+        if inputs.excess:  # at once: the disk may fill up during a backoff
+            gone = leave(inputs.current, inputs.excess, inputs.provided)
+            return Step(state="stopping", reason=inputs.excess, actions=gone)
+        return _running(inputs, inputs.current)
+    if not inputs.image_id:
+        architecture = inputs.host.architecture
         reason = f"cannot run here: the image was not signed for {architecture}"
         return Step(state="failed", reason=reason)
-    needs_image = case.kept is None and not case.has_image
-    if case.replica.waits_for:
-        reason = case.replica.waits_for
+    needs_image = inputs.kept is None and not inputs.has_image
+    if inputs.replica.waits_for:
+        reason = inputs.replica.waits_for
         return Step(state="waiting", reason=reason, needs_image=needs_image)
     if needs_image:
         return Step(state="pulling", needs_image=True)
-    return blocked(case) or _not_running(case)
+    return blocked(inputs) or _not_running(inputs)
 
 
-def _resting(case: Case) -> Step:
-    """Return how a replica goes to rest: its container stays, and is not running."""
-    every = (case.current, *case.others) if case.current else case.others
-    stops = _stops(every, case.replica.rests)
+def _paused(inputs: Case) -> Step:
+    """Return the step for a paused replica: its container is stopped but kept."""
+    containers = (inputs.current, *inputs.others) if inputs.current else inputs.others
+    stops = _stops(containers, inputs.replica.rests)
     if stops:
-        return Step(state="stopping", reason=case.replica.rests, actions=stops)
-    needs_image = case.kept is None and not case.has_image
+        return Step(state="stopping", reason=inputs.replica.rests, actions=stops)
+    needs_image = inputs.kept is None and not inputs.has_image
     state: ReplicaState = "pulling" if needs_image else "ready"
     return Step(
         state=state,
         is_healthy=not needs_image,
-        reason=case.replica.rests,
+        reason=inputs.replica.rests,
         needs_image=needs_image,
     )
 
 
-def beside(elder: Replica, step: Step) -> str:
-    """Return what people are told of an elder: in the status of the newer copy."""
-    how = "" if step.is_healthy else f", which is {step.state}"
-    why = f": {step.reason}" if how and step.reason else ""
-    return f"beside revision {elder.version}{how}{why}"
+def beside(blue: Replica, step: Step) -> str:
+    """Describe the old (blue) replica, for the status of the new one."""
+    state = "" if step.is_healthy else f", which is {step.state}"
+    reason = f": {step.reason}" if state and step.reason else ""
+    return f"running alongside revision {blue.version}{state}{reason}"
 
 
 def leave(
-    container: Container, reason: str, provided: Mapping[str, str]
+    container: Container, reason: str, secret_digests: Mapping[str, str]
 ) -> tuple[Action, ...]:
-    """Return how a container of ours goes for good, its secrets with it."""
+    """Return the actions that stop and remove a container and wipe its secrets."""
     stop = _stops([container], reason)
-    return (*stop, *_removals([container], reason, provided))
+    return (*stop, *_removals([container], reason, secret_digests))
 
 
-def _running(case: Case, current: Container) -> Step:
-    ready = backoff.ready_at(case.trail)
-    is_ready = case.now >= ready
-    is_behind = bool(case.trail.refused and _reload(case))
-    is_healthy = _is_healthy(case, current) and not is_behind
-    bridge = None if is_healthy else case.bridge
-    tidy = _tidy(case, bridge)
-    if case.verdict == "unhealthy":
+def _running(inputs: Case, current: Container) -> Step:
+    ready = backoff.ready_at(inputs.trail)
+    is_ready = inputs.now >= ready
+    is_behind = bool(inputs.trail.refused and _reload(inputs))
+    is_healthy = _is_healthy(inputs, current) and not is_behind
+    predecessor = None if is_healthy else inputs.bridge
+    tidy = _tidy(inputs, predecessor)
+    if inputs.verdict == "unhealthy":
         if not is_ready:
-            return pausing(case)
-        restart = (*tidy, *_restart(current, case.replica.version))
-        reason = case.trail.problem or "unhealthy"
+            return pausing(inputs)
+        restart = (*tidy, *_restart(current, inputs.replica.version))
+        reason = inputs.trail.problem or "unhealthy"
         return Step(state="starting", reason=reason, actions=restart)
     is_waiting = bool(tidy) and not is_ready
-    said = "" if is_healthy else case.trail.problem
+    problem = "" if is_healthy else inputs.trail.problem
     return Step(
         state="running" if is_healthy else "starting",
         is_healthy=is_healthy,
         actions=tidy if is_ready else (),
-        reason=case.trail.problem if is_waiting else said or _beside(bridge),
-        wake_at=ready if is_waiting else _wake_at(case, current),
+        reason=inputs.trail.problem
+        if is_waiting
+        else problem or _describe_predecessor(predecessor),
+        wake_at=ready if is_waiting else _wake_at(inputs, current),
     )
 
 
-def _is_healthy(case: Case, current: Container) -> bool:
-    if case.replica.workload.health is not None:
-        return case.verdict == "healthy"
-    return _is_followed(case, current) and case.now >= backoff.steady_at(case.trail)
+def _is_healthy(inputs: Case, current: Container) -> bool:
+    if inputs.replica.workload.health is not None:
+        return inputs.verdict == "healthy"
+    return _is_tracked(inputs, current) and inputs.now >= backoff.steady_at(
+        inputs.trail
+    )
 
 
-def _is_followed(case: Case, current: Container) -> bool:
-    """Return whether the trail is of this life: not yet while a chain starts it."""
-    return case.trail.life == current.life
+def _is_tracked(inputs: Case, current: Container) -> bool:
+    """Return whether the restart record is of this process; not yet during a start."""
+    return inputs.trail.life == current.life
 
 
-def _beside(bridge: Container | None) -> str:
-    return f"revision {bridge.version} serves until it is healthy" if bridge else ""
+def _describe_predecessor(old: Container | None) -> str:
+    return f"revision {old.version} serves until this one is healthy" if old else ""
 
 
-def _tidy(case: Case, bridge: Container | None) -> tuple[Action, ...]:
-    """Return what a container that runs still lacks, or has too much of."""
-    others = (each for each in case.others if each is not bridge)
-    gone = [leave(each, "replaced", case.provided) for each in others]
+def _tidy(inputs: Case, predecessor: Container | None) -> tuple[Action, ...]:
+    """Return the actions that remove old containers and update secrets or files."""
+    others = (each for each in inputs.others if each is not predecessor)
+    gone = [leave(each, "replaced", inputs.provided) for each in others]
     tidied = (action for actions in gone for action in actions)
-    return (*tidied, *_provide(case), *_reload(case))
+    return (*tidied, *_provide(inputs), *_reload(inputs))
 
 
-def _reload(case: Case) -> tuple[Action, ...]:
-    """Return how the files of a container become those that are wanted."""
-    workload, current = case.replica.workload, case.kept
+def _reload(inputs: Case) -> tuple[Action, ...]:
+    """Return the action that updates the container's config files, if they changed."""
+    workload, current = inputs.replica.workload, inputs.kept
     if current is None or not workload.reload:
         return ()
     if current.files == config_mounts.digest(workload.files):
         return ()
     signal = workload.reload if current.is_running else ""
-    made = {"container": current.id, "name": current.name, "signal": signal}
-    return (Reload(replica=case.replica, **made),)
+    fields = {"container": current.id, "name": current.name, "signal": signal}
+    return (Reload(replica=inputs.replica, **fields),)
 
 
 def _restart(current: Container, version: int) -> tuple[Action, ...]:
@@ -243,97 +248,97 @@ def _restart(current: Container, version: int) -> tuple[Action, ...]:
     return (kill, start)
 
 
-def _wake_at(case: Case, current: Container) -> float | None:
-    """Return when the run counts as steady, or a good one, if that changes anything."""
-    steady_at = backoff.steady_at(case.trail)
-    if case.replica.workload.health is None and case.now < steady_at:
-        return steady_at if _is_followed(case, current) else None
-    return case.trail.since + backoff.GOOD_RUN if case.trail.failures else None
+def _wake_at(inputs: Case, current: Container) -> float | None:
+    """Return when the uptime will next change the health or reset the backoff."""
+    stable_at = backoff.steady_at(inputs.trail)
+    if inputs.replica.workload.health is None and inputs.now < stable_at:
+        return stable_at if _is_tracked(inputs, current) else None
+    return inputs.trail.since + backoff.GOOD_RUN if inputs.trail.failures else None
 
 
-def _not_running(case: Case) -> Step:
-    current = case.current
+def _not_running(inputs: Case) -> Step:
+    current = inputs.current
     if current is not None:
-        until = backoff.patience_until(case.trail, current)
+        until = backoff.patience_until(inputs.trail, current)
         if until is not None:
-            # How it ended is known when Podman knows it, a moment later.
-            ended = case.trail.problem or "its process has ended"
-            reason = f"{ended}; waiting for Podman's own repair"
-            wake_at = min(until, case.now + LOOK_AGAIN)
+            # Podman reports the exit reason a moment later.
+            ended = inputs.trail.problem or "its process exited"
+            reason = f"{ended}; waiting for Podman to restart it"
+            wake_at = min(until, inputs.now + LOOK_AGAIN)
             return Step(state="starting", reason=reason, wake_at=wake_at)
         if current.state in PASSING and current.is_alive:
-            wake_at = case.now + LOOK_AGAIN
+            wake_at = inputs.now + LOOK_AGAIN
             return Step(state="stopping", reason=current.state, wake_at=wake_at)
-    if case.now < backoff.ready_at(case.trail):
-        return pausing(case)
-    return Step(state="starting", reason=case.trail.problem, actions=bring_up(case))
+    if inputs.now < backoff.ready_at(inputs.trail):
+        return pausing(inputs)
+    return Step(state="starting", reason=inputs.trail.problem, actions=bring_up(inputs))
 
 
-def bring_up(case: Case) -> tuple[Action, ...]:
-    """Return the way from whatever is there to the wanted container, running."""
-    reason = _why(case)
-    in_the_way = () if case.kept else _in_the_way(case)
-    staying = (*in_the_way, case.bridge)
-    rest = [each for each in case.others if each not in staying]
-    made = () if case.kept else _make(case, in_the_way, rest, reason)
-    container = case.kept.id if case.kept else case.name
+def bring_up(inputs: Case) -> tuple[Action, ...]:
+    """Return the actions that lead from the current state to a running container."""
+    reason = _start_reason(inputs)
+    in_the_way = () if inputs.kept else _conflicting(inputs)
+    staying = (*in_the_way, inputs.bridge)
+    rest = [each for each in inputs.others if each not in staying]
+    creation = () if inputs.kept else _create(inputs, in_the_way, rest, reason)
+    container = inputs.kept.id if inputs.kept else inputs.name
     return (
-        *made,
+        *creation,
         *_stops(rest, reason),
-        *_provide(case, is_new=bool(made)),
-        *_reload(case),
+        *_provide(inputs, is_new=bool(creation)),
+        *_reload(inputs),
         Start(
-            slot=case.replica.slot,
+            slot=inputs.replica.slot,
             container=container,
-            version=case.replica.version,
+            version=inputs.replica.version,
             reason=reason,
         ),
-        *_removals(rest, reason, case.provided),
+        *_removals(rest, reason, inputs.provided),
     )
 
 
-def _in_the_way(case: Case) -> tuple[Container, ...]:
-    """Return what has to go before the container can be made: a taken name, a wreck.
+def _conflicting(inputs: Case) -> tuple[Container, ...]:
+    """Return the containers to remove first: a broken one, or one with its name.
 
-    A wreck may still hold its ports, by rules that Podman set for it.
+    A broken container may still hold its ports through Podman's firewall rules.
     """
-    taken = tuple(each for each in case.others if each.name == case.name)
-    return (*taken, case.current) if case.current else taken
+    taken = tuple(each for each in inputs.others if each.name == inputs.name)
+    return (*taken, inputs.current) if inputs.current else taken
 
 
-def _make(
-    case: Case,
+def _create(
+    inputs: Case,
     in_the_way: Iterable[Container],
     replaced: Iterable[Container],
     reason: str,
 ) -> tuple[Action, ...]:
-    """Return how the container is created, and what goes before it."""
-    gone = [leave(each, reason, case.provided) for each in in_the_way]
+    """Return the actions that remove conflicting containers and create the new one."""
+    gone = [leave(each, reason, inputs.provided) for each in in_the_way]
     create = Create(
-        replica=case.replica,
-        container=case.name,
+        replica=inputs.replica,
+        container=inputs.name,
         reason=reason,
         replaces=(*in_the_way, *replaced),
     )
     return (*(action for actions in gone for action in actions), create)
 
 
-def _why(case: Case) -> str:
-    if case.trail.problem:
-        return case.trail.problem
-    if case.others:
-        return f"revision {case.replica.version} replaces what runs"
-    return "not running" if case.current else "assigned"
+def _start_reason(inputs: Case) -> str:
+    if inputs.trail.problem:
+        return inputs.trail.problem
+    if inputs.others:
+        return f"updating to revision {inputs.replica.version}"
+    return "not running" if inputs.current else "assigned"
 
 
-def _provide(case: Case, *, is_new: bool = False) -> tuple[Action, ...]:
-    wanted = case.replica.secrets
-    if not case.replica.workload.secrets or case.replica.waits_for:
+def _provide(inputs: Case, *, is_new: bool = False) -> tuple[Action, ...]:
+    wanted = inputs.replica.secrets
+    if not inputs.replica.workload.secrets or inputs.replica.waits_for:
         return ()
-    if not is_new and case.provided.get(case.name) == wanted:
+    if not is_new and inputs.provided.get(inputs.name) == wanted:
         return ()
-    reason = "new values" if case.provided.get(case.name) else "not in memory"
-    return (Provide(replica=case.replica, container=case.name, reason=reason),)
+    reason = "new values" if inputs.provided.get(inputs.name) else "not in memory"
+    return (Provide(replica=inputs.replica, container=inputs.name, reason=reason),)
 
 
 def _stops(containers: Iterable[Container], reason: str) -> tuple[Action, ...]:
@@ -345,39 +350,41 @@ def _stops(containers: Iterable[Container], reason: str) -> tuple[Action, ...]:
 
 
 def _removals(
-    containers: Iterable[Container], reason: str, provided: Mapping[str, str]
+    containers: Iterable[Container], reason: str, secret_digests: Mapping[str, str]
 ) -> tuple[Action, ...]:
     actions: list[Action] = []
-    for each in containers:
-        actions.append(Remove(slot=each.slot, container=each.id, reason=reason))
-        if each.name in provided:
-            actions.append(Wipe(container=each.name, reason=reason))
+    for container in containers:
+        actions.append(
+            Remove(slot=container.slot, container=container.id, reason=reason)
+        )
+        if container.name in secret_digests:
+            actions.append(Wipe(container=container.name, reason=reason))
     return tuple(actions)
 
 
-def pausing(case: Case) -> Step:
-    """Return the waiting until what failed may be tried again."""
-    seconds = backoff.pause(case.trail.failures)
+def pausing(inputs: Case) -> Step:
+    """Return the step that waits for the restart backoff."""
+    seconds = backoff.pause(inputs.trail.failures)
     return Step(
         state="backing-off",
-        reason=f"{case.trail.problem}; trying again after {seconds:.0f} s",
-        wake_at=backoff.ready_at(case.trail),
+        reason=f"{inputs.trail.problem}; retrying after {seconds:.0f} s",
+        wake_at=backoff.ready_at(inputs.trail),
     )
 
 
-def blocked(case: Case) -> Step | None:
-    """Return the waiting for a port that a neighbour holds, None if none does.
+def blocked(inputs: Case) -> Step | None:
+    """Return the step that waits for a host port, or None if none is in use.
 
-    What has to go in this slot goes already, if the neighbour will go too: two replicas
-    that swap ports must not wait for each other.
+    If the port's holder is leaving too, this slot's old containers stop right away, so
+    that two replicas that swap ports do not deadlock.
     """
-    for neighbour in case.neighbours:
-        port = _shared_port(case.replica.workload.ports, neighbour.ports)
+    for neighbour in inputs.neighbours:
+        port = _shared_port(inputs.replica.workload.ports, neighbour.ports)
         if port is None:
             continue
-        reason = f"host port {port.host}/{port.protocol} is held by {neighbour.slot}"
-        is_going = neighbour.id in case.going
-        stops = _stops(case.others, reason) if is_going else ()
+        reason = f"host port {port.host}/{port.protocol} is in use by {neighbour.slot}"
+        is_leaving = neighbour.id in inputs.going
+        stops = _stops(inputs.others, reason) if is_leaving else ()
         return Step(state="waiting", reason=reason, actions=stops)
     return None
 

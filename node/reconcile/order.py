@@ -1,7 +1,7 @@
-"""Has workloads wait for what they need, at every start of the device.
+"""Start order: makes workloads wait for their ``needs``, also after a reboot.
 
-A service is awaited until it is healthy, a job until it is done in the same version.
-What runs is left alone, also the version before.
+A service must be healthy, and a job must be done in the same revision. Running
+containers are left alone, including those of the previous revision.
 """
 
 from collections.abc import Iterable
@@ -17,29 +17,28 @@ from node.containers.replica import Container, Replica
 def held_back(
     replicas: Iterable[Replica], statuses: Iterable[ReplicaStatus]
 ) -> tuple[Replica, ...]:
-    """Return these, each with what it has to wait for by its ``needs``.
+    """Set the wait reason of each replica whose ``needs`` are not met.
 
-    ``statuses`` are those of the last look. Which step of a workflow is next, its runs
-    say themselves.
+    ``statuses`` come from the last pass. `node.runs` orders the steps of a workflow.
     """
-    found = tuple(replicas)
-    if not any(each.workload.needs for each in found):
-        return found
+    desired = tuple(replicas)
+    if not any(each.workload.needs for each in desired):
+        return desired
     ready = frozenset(
         (each.deployment, each.workload, each.version if each.state == "done" else 0)
         for each in statuses
         if each.healthy and each.state in WELL
     )
     jobs = frozenset(
-        (each.deployment, each.workload.name) for each in found if each.workload.run
+        (each.deployment, each.workload.name) for each in desired if each.workload.run
     )
-    return tuple(_waiting(each, ready, jobs) for each in found)
+    return tuple(_waiting(each, ready, jobs) for each in desired)
 
 
 def after_removed(
     replicas: Iterable[Replica], containers: Iterable[Container]
 ) -> tuple[Replica, ...]:
-    """Return these, with writers of volumes waiting until removed workloads stopped.
+    """Make replicas with writable volumes wait until removed workloads have stopped.
 
     A renamed database must not open its volume while its old container still has it.
     """
@@ -51,7 +50,7 @@ def after_removed(
         if each.is_running and (each.deployment, each.workload) not in workloads
     }
     return tuple(
-        replace(each, waits_for=f"waits for {stopping[each.deployment]} to stop")
+        replace(each, waits_for=f"waiting for {stopping[each.deployment]} to stop")
         if each.deployment in stopping
         and volumes.writable(each.workload)
         and not each.waits_for
@@ -66,10 +65,10 @@ def _waiting(
     jobs: frozenset[tuple[str, str]],
 ) -> Replica:
     own, deployment = replica.workload, replica.deployment
-    wanted = [needs.read(each).workload for each in own.needs]
-    wanted = [each for each in wanted if each not in replica.inputs]
-    for each in wanted:
-        version = replica.version if (deployment, each) in jobs else 0
-        if (deployment, each, version) not in ready and not replica.waits_for:
-            return replace(replica, waits_for=f"waits for {each}")
+    wanted = [needs.read(name).workload for name in own.needs]
+    wanted = [name for name in wanted if name not in replica.inputs]
+    for name in wanted:
+        version = replica.version if (deployment, name) in jobs else 0
+        if (deployment, name, version) not in ready and not replica.waits_for:
+            return replace(replica, waits_for=f"waiting for {name}")
     return replica

@@ -1,4 +1,4 @@
-"""What the history says after a chain of actions was performed, or stopped at one."""
+"""Updates the restart history after an action chain has succeeded or failed."""
 
 from node.containers.actions import Start
 from node.reconcile import backoff
@@ -6,23 +6,23 @@ from node.reconcile.planner import Chain, History
 
 
 def performed(history: History, chain: Chain, now: float) -> History:
-    """Return the history after all of a chain was done."""
-    trail = history.get(chain.key)
+    """Return the history after all actions of a chain succeeded."""
+    record = history.get(chain.key)
     has_started = any(isinstance(each, Start) for each in chain.actions)
-    if trail is None or trail.about != chain.about or not has_started:
+    if record is None or record.about != chain.about or not has_started:
         return history
-    return {**history, chain.key: backoff.started(trail, now)}
+    return {**history, chain.key: backoff.started(record, now)}
 
 
 def failed(
     history: History, chain: Chain, problem: str, now: float, asked: float = 0.0
 ) -> History:
-    """Return the history after a chain stopped at an action that failed.
+    """Return the history after an action of a chain failed.
 
-    ``history`` is the newest one: plans may have been made while the chain ran, and the
-    failure of an old revision says nothing of a new one. ``asked`` are seconds to wait.
+    ``history`` may be newer than the chain; an old revision's failure does not count
+    against a new one. ``retry_after`` is the minimum delay in seconds.
     """
-    trail = history.get(chain.key)
-    if trail is None or trail.about != chain.about:
+    record = history.get(chain.key)
+    if record is None or record.about != chain.about:
         return history
-    return {**history, chain.key: backoff.failed(trail, problem, now, asked)}
+    return {**history, chain.key: backoff.failed(record, problem, now, asked)}

@@ -1,7 +1,7 @@
-"""Performs one action with the hands that can: the runtime, the vault, or both.
+"""Performs one action, using the container runtime, the vault, or both.
 
-Actions carry no secret values; they are opened here, at the last moment, and go to the
-vault only.
+Actions carry no secret values. Secrets are decrypted here, just in time, and are passed
+only to the vault.
 """
 
 from collections.abc import Callable, Mapping
@@ -17,17 +17,17 @@ Open = Callable[[Replica], Mapping[str, bytes]]
 
 
 async def perform(
-    action: Action, runtime: Runtime, vault: Vault, opened: Open
+    action: Action, runtime: Runtime, vault: Vault, open_secrets: Open
 ) -> tuple[str, ...]:
-    """Do it; return what people should know though it succeeded.
+    """Perform an action and return its warnings.
 
-    Raises what `Runtime` and `Vault` raise; nothing is undone then, the next plan sees
-    what is.
+    Raises what `Runtime` and `Vault` raise. Nothing is undone; the next plan starts
+    from the resulting state.
     """
     match action:
         case Provide():
             secrets = action.replica.workload.secrets
-            values = opened(action.replica)
+            values = open_secrets(action.replica)
             access = Access(
                 owner=await runtime.owner(action.container),
                 readable=secret_files.readable_paths(action.replica.workload),

@@ -1,17 +1,19 @@
-"""Compares what should run here with what does, and plans the difference.
+"""The reconcile planner: compares desired replicas with containers, plans actions.
 
-The plan is a set of chains. The actions of one chain are performed in order and stop at
-the first that fails; chains are independent, so a slow pull delays no repair. A chain
-in flight keeps its key in ``busy`` and is not planned again.
+A plan is a set of chains. A chain's actions run in order and stop at the first failure.
+Chains are independent, so a slow pull delays no restart. A running chain has its key in
+``busy`` and is not planned again.
 
-Laws, held by property tests: a converged device gets an empty plan; performing plans
-converges; containers that are not ours are in no plan; no two containers of one slot
-run at once, but for the moment a rollout lets the new one start first, and for an elder
-beside the newer copy (`node.rollout.blue_green`); no back-off delays a newer revision.
+Invariants, checked by property tests:
 
-Nothing is remembered outside `History`, which each plan returns anew: what is no longer
-wanted is forgotten with it. An empty history, as after a restart of the daemon, is a
-valid one: containers are adopted from their labels and left alone.
+- A converged device gets an empty plan, and performing plans converges.
+- Other programs' containers are never in a plan.
+- A slot never runs two containers, except in start-first and blue-green rollouts.
+- A backoff never delays a newer revision.
+
+The only state is `RestartHistory`, which each plan rebuilds without obsolete entries.
+An empty history, as after a daemon restart, is valid: containers are adopted by their
+labels and left alone.
 """
 
 from collections.abc import Callable, Iterable, Mapping
@@ -36,61 +38,60 @@ from node.runs.stand import Stand
 History = Mapping[str, Trail]
 
 ROOM_AGAIN = 30.0
-"""Seconds until disk and memory are looked at again: somebody may have made room."""
+"""Seconds between checks whether disk or memory has been freed for a pull."""
 PULL = "pull "
 WIPE = "wipe "
 SPARE = "spare "
 UNWANTED = "unwanted"
 UNDER_WAY = frozenset({"pulling", "starting", "stopping"})
-"""States of a replica that needs the device more than what may come one day."""
+"""While any replica is in one of these states, no standby container is created."""
 
 
 class Observed(Struct, frozen=True, kw_only=True):
-    """All that is known of this device at one moment."""
+    """The observed state of the device, as input for one plan."""
 
     sighting: Sighting
     provided: Mapping[str, str] = field(default_factory=dict)
     """Container name → digest of the secrets in the vault."""
     verdicts: Mapping[str, Verdict] = field(default_factory=dict)
-    """A container's life → what its probes say."""
+    """Process key → health verdict."""
     complaints: Mapping[str, str] = field(default_factory=dict)
-    """A container's life → why its probes call it unhealthy."""
+    """Process key → why it is unhealthy."""
     excess: Mapping[str, str] = field(default_factory=dict)
-    """Container ID → why it has to go, files and all: it wrote more than it may."""
+    """Container ID → message, for containers over their storage limit."""
     busy: frozenset[str] = frozenset()
     """Keys of chains in flight."""
     standbys: tuple[Replica, ...] = ()
-    """What may have to run here one day: when nothing else is to do, its images are
-    fetched, and containers made for slots of neighbours."""
+    """Replicas that may run here later; their images and containers are prepared."""
     room: Room | None = None
-    """What disk and memory have left; None skips that check."""
+    """Free disk and memory; None skips that check."""
     sizes: Mapping[str, int] = field(default_factory=dict)
     """Image ID → bytes of disk, for those known to be large."""
     steps: Mapping[str, str] = field(default_factory=dict)
-    """Key of a slow pull → how far it is."""
+    """Key of a slow pull → progress message."""
     jobs: Mapping[str, Stand] = field(default_factory=dict)
-    """Slot → how its runs are, of work that ends."""
+    """Slot → run status, for jobs."""
     clock: float = 0.0
-    """The device's wall clock, only ever shown to people."""
+    """The device's wall clock, used only for display."""
 
 
 class Chain(Struct, frozen=True, kw_only=True):
-    """Actions to perform in order; ``key`` is a replica's, or a pull's or wipe's."""
+    """Actions to perform in order; ``key`` identifies the replica, pull or wipe."""
 
     key: str
     actions: tuple[Action, ...]
     about: str = ""
-    """What it is for, so that its failure is not held against what came after."""
+    """The revision and spec it is for, so its failure does not delay a later one."""
 
 
 class Plan(Struct, frozen=True, kw_only=True):
-    """What to do now, what to say, and when to look again; empty means converged."""
+    """The actions to perform and the statuses to report; no chains means converged."""
 
     chains: tuple[Chain, ...]
     statuses: tuple[ReplicaStatus, ...]
     history: History
     wake_at: float | None
-    """By the clock of ``now``; None: nothing changes by waiting."""
+    """When to plan again, by the clock of ``now``; None if only an event can matter."""
 
     @property
     def actions(self) -> tuple[Action, ...]:
@@ -98,8 +99,8 @@ class Plan(Struct, frozen=True, kw_only=True):
         return tuple(action for chain in self.chains for action in chain.actions)
 
 
-class _Ruling(Struct, frozen=True, kw_only=True):
-    """What one key gets: a chain that may be empty, its trail, its status."""
+class _Entry(Struct, frozen=True, kw_only=True):
+    """The plan for one key: its actions (if any), restart record and status."""
 
     key: str
     trail: Trail
@@ -109,36 +110,39 @@ class _Ruling(Struct, frozen=True, kw_only=True):
 
 
 def plan(
-    wanted: Iterable[Replica],
+    desired: Iterable[Replica],
     observed: Observed,
     history: History,
     host: Host,
     now: float,
 ) -> Plan:
-    """Return the difference between ``wanted`` and ``observed``.
+    """Plan the actions that turn ``observed`` into ``desired``.
 
-    ``now`` is seconds of a clock that never jumps, the same one in every call.
+    ``now`` is in seconds of the same monotonic clock in every call.
     """
-    replicas = sorted(wanted, key=lambda each: each.key)
-    scene = _Scene(replicas, observed, history, host, now)
-    steps = [(replica, *scene.step(replica)) for replica in scene.replicas]
-    pulls = scene.pulls([replica for replica, step, _ in steps if step.needs_image])
-    rulings = [
+    replicas = sorted(desired, key=lambda each: each.key)
+    planner = _Planner(replicas, observed, history, host, now)
+    steps = [(replica, *planner.step(replica)) for replica in planner.replicas]
+    pulls = planner.pulls([replica for replica, step, _ in steps if step.needs_image])
+    entries = [
         *pulls.values(),
-        *(scene.ruling(replica, step, trail, pulls) for replica, step, trail in steps),
-        *scene.unwanted(),
-        *scene.orphans(),
+        *(
+            planner.ruling(replica, step, record, pulls)
+            for replica, step, record in steps
+        ),
+        *planner.unwanted(),
+        *planner.orphans(),
     ]
-    is_idle = not any(each.actions for each in rulings) and not observed.busy
-    rulings += scene.ahead(pulls, is_idle=is_idle)
+    is_idle = not any(each.actions for each in entries) and not observed.busy
+    entries += planner.ahead(pulls, is_idle=is_idle)
     is_calm = all(step.state not in UNDER_WAY for _, step, _ in steps)
-    is_idle = is_idle and is_calm and not any(each.actions for each in rulings)
-    rulings += scene.spare(is_idle=is_idle)
-    return _plan_of(rulings, scene.is_busy)
+    is_idle = is_idle and is_calm and not any(each.actions for each in entries)
+    entries += planner.spare(is_idle=is_idle)
+    return _plan_of(entries, planner.is_busy)
 
 
-class _Scene:
-    """One moment: everything `plan` was given, looked up by slot."""
+class _Planner:
+    """The inputs of one `plan` call, indexed by slot."""
 
     def __init__(
         self,
@@ -163,7 +167,7 @@ class _Scene:
         }
         self.newer = newer
         self.beside: dict[Slot, str] = {}
-        """What people are told of the elder of each slot."""
+        """Slot → status text about its blue replica."""
         self.replicas = (*newer.values(), *self.elders.values())
         stateless = (
             each
@@ -177,57 +181,54 @@ class _Scene:
         self.going = frozenset(each.id for each in everyone if each.id not in staying)
 
     def step(self, replica: Replica) -> tuple[Step, Trail]:
-        """Return what a replica needs, and its trail after this look."""
+        """Return a replica's next step and its updated restart record."""
         current = self.current[replica.key]
         job = self.observed.jobs.get(replica.slot)
         if job is not None:
-            trail = self._trail_of(replica)
-            case = self._case(replica, current, None, trail)
-            return run_step.decide(case, job), trail
-        life = current.life if current else ""
-        verdict = self.observed.verdicts.get(life)
+            record = self._record_of(replica)
+            inputs = self._replica_input(replica, current, None, record)
+            return run_step.decide(inputs, job), record
+        process_key = current.life if current else ""
+        verdict = self.observed.verdicts.get(process_key)
         excess = self.observed.excess.get(current.id, "") if current else ""
-        trail = self._trail_of(replica)
-        if replica.rests:  # who was stopped for that has not failed
-            trail = Trail(about=trail.about, shown=trail.shown, shown_at=trail.shown_at)
+        record = self._record_of(replica)
+        if replica.rests:  # being stopped for a pause is not a failure
+            record = Trail(
+                about=record.about, shown=record.shown, shown_at=record.shown_at
+            )
         elif not self.is_busy(replica.key):
             if current is not None:
-                trail = self._recognised(replica.key, trail, current)
-            why = self.observed.complaints.get(life, "unhealthy")
+                record = self._recognised(replica.key, record, current)
+            why = self.observed.complaints.get(process_key, "unhealthy")
             unhealthy = excess or (why if verdict == "unhealthy" else "")
-            trail = backoff.follow(trail, current, self.now, unhealthy=unhealthy)
-        step = next_step.decide(self._case(replica, current, verdict, trail))
+            record = backoff.follow(record, current, self.now, unhealthy=unhealthy)
+        step = next_step.decide(self._replica_input(replica, current, verdict, record))
         if replica.is_elder:
             self.beside[replica.slot] = next_step.beside(replica, step)
-        return step, trail
+        return step, record
 
-    def pulls(self, replicas: list[Replica]) -> dict[str, _Ruling]:
-        """Return one ruling for each image that is missing, by image ID."""
+    def pulls(self, replicas: list[Replica]) -> dict[str, _Entry]:
+        """Return one entry for each missing image, by image ID."""
         wanted: dict[str, list[Replica]] = {}
         for replica in replicas:
             wanted.setdefault(self._lacking(replica) or "", []).append(replica)
         return {each: self._pull(each, wanted[each]) for each in sorted(wanted)}
 
-    def ahead(
-        self, needed: Mapping[str, _Ruling], *, is_idle: bool
-    ) -> Iterable[_Ruling]:
-        """Yield what is known of images that may be needed later; one is fetched.
+    def ahead(self, needed: Mapping[str, _Entry], *, is_idle: bool) -> Iterable[_Entry]:
+        """Yield an entry for each missing standby image; at most one is pulled.
 
-        Only by a device that is idle; one that fails waits, and the next has its turn.
+        Only an idle device prefetches. A failed pull backs off, and the next one runs.
         """
-        here = self.observed.sighting.images
-        missing = standby.missing_images(self.observed.standbys, here, self.host)
+        present = self.observed.sighting.images
+        missing = standby.missing_images(self.observed.standbys, present, self.host)
         for image_id, replica in missing.items():
             if image_id not in needed:
                 pull = self._pull(image_id, [replica])
                 yield pull if is_idle else replace(pull, actions=())
                 is_idle = is_idle and not pull.actions
 
-    def spare(self, *, is_idle: bool) -> Iterable[_Ruling]:
-        """Yield what is known of containers to make for slots of neighbours.
-
-        One at a time, by a device that is idle.
-        """
+    def spare(self, *, is_idle: bool) -> Iterable[_Entry]:
+        """Yield an entry for each standby container; an idle device creates one."""
         for slot, replica in self.spares.items():
             if self._lacking(replica) is not None or slot in self.slots:
                 continue
@@ -235,26 +236,26 @@ class _Scene:
             create = Create(
                 replica=replica,
                 container=container_spec.name(replica),
-                reason="may have to take over",
+                reason="standby for failover",
             )
-            trail = self._trail(key, self._about(replica))
-            ruling = self._paced(_Ruling(key=key, trail=trail, actions=(create,)))
-            yield ruling if is_idle else replace(ruling, actions=())
-            is_idle = is_idle and not ruling.actions
+            record = self._record(key, self._about(replica))
+            entry = self._with_backoff(_Entry(key=key, trail=record, actions=(create,)))
+            yield entry if is_idle else replace(entry, actions=())
+            is_idle = is_idle and not entry.actions
 
     def ruling(
-        self, replica: Replica, step: Step, trail: Trail, pulls: Mapping[str, _Ruling]
-    ) -> _Ruling:
-        """Return a replica's chain, with the status that people see.
+        self, replica: Replica, step: Step, record: Trail, pulls: Mapping[str, _Entry]
+    ) -> _Entry:
+        """Return a replica's entry, with its status.
 
-        An elder is in the status of the copy that it runs beside.
+        A blue replica has no status of its own; the new replica's status mentions it.
         """
         if step.needs_image:
-            step = self._fetching(step, pulls[self._lacking(replica) or ""])
+            step = self._with_pull_status(step, pulls[self._lacking(replica) or ""])
         job = self.observed.jobs.get(replica.slot)
-        shown = (step.state, step.is_healthy)
-        if shown != trail.shown:
-            trail = replace(trail, shown=shown, shown_at=self.observed.clock)
+        reported = (step.state, step.is_healthy)
+        if reported != record.shown:
+            record = replace(record, shown=reported, shown_at=self.observed.clock)
         status = ReplicaStatus(
             slot=replica.slot,
             deployment=replica.deployment,
@@ -263,23 +264,23 @@ class _Scene:
             state=step.state,
             term=replica.term,
             healthy=step.is_healthy,
-            since=trail.shown_at,
-            restarts=trail.restarts,
+            since=record.shown_at,
+            restarts=record.restarts,
             proved=replica.is_proved,
             reason=step.reason or self.beside.get(replica.slot, ""),
             ended=job.ended if job else 0,
             job=job.status if job else None,
         )
-        return _Ruling(
+        return _Entry(
             key=replica.key,
-            trail=trail,
+            trail=record,
             actions=step.actions,
             status=None if replica.is_elder else status,
             wake_at=step.wake_at,
         )
 
-    def unwanted(self) -> Iterable[_Ruling]:
-        """Return how containers go whose slot this node no longer runs."""
+    def unwanted(self) -> Iterable[_Entry]:
+        """Yield the removal of the containers of slots that are no longer assigned."""
         for slot in sorted(self.slots.keys() - self.newer.keys()):
             leaving = [
                 each
@@ -287,25 +288,24 @@ class _Scene:
                 if not standby.is_spare(each, self.spares, self.host)
             ]
             if leaving:
-                yield self._farewell(slot, leaving)
+                yield self._removal(slot, leaving)
 
-    def orphans(self) -> Iterable[_Ruling]:
-        """Return the wiping of secrets whose container is gone."""
-        kept = {each.name for each in self.observed.sighting.containers}
+    def orphans(self) -> Iterable[_Entry]:
+        """Yield the wiping of secrets whose container is gone."""
+        names = {each.name for each in self.observed.sighting.containers}
         coming = (*self.replicas, *self.spares.values())
-        kept |= {container_spec.name(each) for each in coming}
-        for name in sorted(self.observed.provided.keys() - kept):
+        names |= {container_spec.name(each) for each in coming}
+        for name in sorted(self.observed.provided.keys() - names):
             wipe = Wipe(container=name, reason="its container is gone")
-            trail = self._trail(f"{WIPE}{name}", UNWANTED)
-            yield self._paced(
-                _Ruling(key=f"{WIPE}{name}", trail=trail, actions=(wipe,))
+            record = self._record(f"{WIPE}{name}", UNWANTED)
+            yield self._with_backoff(
+                _Entry(key=f"{WIPE}{name}", trail=record, actions=(wipe,))
             )
 
     def is_busy(self, key: str) -> bool:
-        """Return whether a chain of this key, or of the slot's other copy, goes on.
+        """Return whether a chain is running for this key or for the same slot.
 
-        One copy becomes the other, and so does one made ahead: what is done to it must
-        not be begun twice.
+        A green or standby container can change roles, and must not be acted on twice.
         """
         same = {key, _other(key), f"{SPARE}{key}"}
         return not same.isdisjoint(self.observed.busy)
@@ -313,8 +313,8 @@ class _Scene:
     def _lacking(self, replica: Replica) -> str | None:
         return standby.lacking(replica, self.observed.sighting.images, self.host)
 
-    def _is_another(self, elder: Replica, newer: Replica | None) -> bool:
-        """Return whether an elder asks for another container than the newer copy."""
+    def _is_another(self, blue: Replica, newer: Replica | None) -> bool:
+        """Return whether a blue replica needs a different container than green."""
         if newer is None:
             return False
         architecture = self.host.architecture
@@ -323,36 +323,38 @@ class _Scene:
                 container_spec.digest(e, self.host),
                 container_spec.image_id(e, architecture),
             )
-            for e in (elder, newer)
+            for e in (blue, newer)
         )
         return one != other
 
     def _current(self, replica: Replica) -> Container | None:
-        """Return the container that is what ``replica`` wants, a running one first."""
+        """Return the container that matches ``replica``, preferring a running one."""
         spec = container_spec.digest(replica, self.host)
         image_id = container_spec.image_id(replica, self.host.architecture)
         fitting = [
             each
             for each in self.slots.get(replica.slot, [])
             if each.attempt == replica.attempt
-            # A run ends in the version that it began in.
+            # A job run finishes in the revision that it started in.
             and (_is_run(each) or (each.spec == spec and each.image_id == image_id))
         ]
         fitting.sort(key=lambda each: (not each.is_running, -each.version, each.name))
         return fitting[0] if fitting else None
 
-    def _case(
+    def _replica_input(
         self,
         replica: Replica,
         current: Container | None,
         verdict: Verdict | None,
-        trail: Trail,
+        record: Trail,
     ) -> Case:
-        sighting = self.observed.sighting
+        snapshot = self.observed.sighting
         others = self._others(replica, current)
-        if replica.slot in self.elders:  # that one serves, it needs no other bridge
+        if (
+            replica.slot in self.elders
+        ):  # blue is serving, so no predecessor has to stay
             replica = replace(replica, starts_first=False)
-        neighbours = [each for each in sighting.containers if each.slot != replica.slot]
+        neighbours = [each for each in snapshot.containers if each.slot != replica.slot]
         return Case(
             replica=replica,
             host=self.host,
@@ -364,55 +366,55 @@ class _Scene:
             provided=self.observed.provided,
             excess=self.observed.excess.get(current.id, "") if current else "",
             verdict=verdict,
-            trail=trail,
+            trail=record,
             now=self.now,
         )
 
     def _others(self, replica: Replica, current: Container | None) -> list[Container]:
-        """Return what has to go of a slot; of an elder, only what is in its own way."""
+        """Return the slot's containers to remove; blue removes only its own."""
         others = [e for e in self.slots.get(replica.slot, []) if e is not current]
         if replica.is_elder:
-            return [each for each in others if self._belongs_to_elder(each)]
-        return [each for each in others if not self._belongs_to_elder(each)]
+            return [each for each in others if self._belongs_to_blue(each)]
+        return [each for each in others if not self._belongs_to_blue(each)]
 
-    def _belongs_to_elder(self, container: Container) -> bool:
-        """Return whether it is the elder's container, or one the elder replaces."""
-        elder = self.elders.get(container.slot)
-        if elder is None:
+    def _belongs_to_blue(self, container: Container) -> bool:
+        """Return whether it is the blue replica's container, or one it replaces."""
+        blue = self.elders.get(container.slot)
+        if blue is None:
             return False
-        current = self.current[elder.key]
-        has_its_data = bool(container.volumes) and container.version <= elder.version
+        current = self.current[blue.key]
+        has_its_data = bool(container.volumes) and container.version <= blue.version
         return (
             container is current
-            or container.name == container_spec.name(elder)
+            or container.name == container_spec.name(blue)
             or (current is None and has_its_data and container.id in self.going)
         )
 
-    def _pull(self, image_id: str, replicas: list[Replica]) -> _Ruling:
+    def _pull(self, image_id: str, replicas: list[Replica]) -> _Entry:
         about = ",".join(f"{each.slot}:{each.version}" for each in replicas)
         key = f"{PULL}{image_id}"
-        trail = self._trail(key, about)
+        record = self._record(key, about)
         workload = replicas[0].workload
         image, platform = platforms.wanted(workload, self.host.architecture)[image_id]
-        room = self.observed.room
+        space = self.observed.room
         needed = self.observed.sizes.get(image_id, disk_space.UNKNOWN_IMAGE)
-        problem = disk_space.problem(room, workload, needed, image) if room else ""
+        problem = disk_space.problem(space, workload, needed, image) if space else ""
         if problem:
-            trail = replace(trail, problem=problem)
-            return _Ruling(key=key, trail=trail, wake_at=self.now + ROOM_AGAIN)
+            record = replace(record, problem=problem)
+            return _Entry(key=key, trail=record, wake_at=self.now + ROOM_AGAIN)
         reason = f"{about.replace(',', ', ')} needs it"
         pull = Pull(image=image, platform=platform, reason=reason)
-        return self._paced(_Ruling(key=key, trail=trail, actions=(pull,)))
+        return self._with_backoff(_Entry(key=key, trail=record, actions=(pull,)))
 
-    def _fetching(self, step: Step, pull: _Ruling) -> Step:
+    def _with_pull_status(self, step: Step, pull: _Entry) -> Step:
         if step.state != "pulling":
             return step
         if pull.actions or pull.key in self.observed.busy:
-            words = self.observed.steps.get(pull.key, pull.trail.problem)
-            return replace(step, reason=words)
+            progress = self.observed.steps.get(pull.key, pull.trail.problem)
+            return replace(step, reason=progress)
         return replace(step, state="backing-off", reason=pull.trail.problem)
 
-    def _farewell(self, slot: Slot, containers: list[Container]) -> _Ruling:
+    def _removal(self, slot: Slot, containers: list[Container]) -> _Entry:
         ordered = sorted(containers, key=lambda each: each.name)
         reason = "no longer assigned here"
         actions = [
@@ -421,9 +423,9 @@ class _Scene:
             for action in next_step.leave(each, reason, self.observed.provided)
         ]
         last = ordered[-1]
-        trail = self._trail(slot, UNWANTED)
-        if not trail.shown_at:
-            trail = replace(trail, shown_at=self.observed.clock)
+        record = self._record(slot, UNWANTED)
+        if not record.shown_at:
+            record = replace(record, shown_at=self.observed.clock)
         status = ReplicaStatus(
             slot=slot,
             deployment=last.deployment,
@@ -431,42 +433,42 @@ class _Scene:
             version=last.version,
             state="stopping",
             term=last.term,
-            since=trail.shown_at,
-            reason=trail.problem or reason,
+            since=record.shown_at,
+            reason=record.problem or reason,
         )
         has_run = not all(each.has_never_run for each in containers)
-        ruling = _Ruling(
+        entry = _Entry(
             key=slot,
-            trail=trail,
+            trail=record,
             actions=tuple(actions),
             status=status if has_run else None,
         )
-        return self._paced(ruling)
+        return self._with_backoff(entry)
 
-    def _paced(self, ruling: _Ruling) -> _Ruling:
-        """Return the ruling without its actions while its failures make it wait."""
-        ready = backoff.ready_at(ruling.trail)
+    def _with_backoff(self, entry: _Entry) -> _Entry:
+        """Return the entry without its actions while it is backing off."""
+        ready = backoff.ready_at(entry.trail)
         if self.now >= ready:
-            return ruling
-        return replace(ruling, actions=(), wake_at=ready)
+            return entry
+        return replace(entry, actions=(), wake_at=ready)
 
-    def _recognised(self, key: str, trail: Trail, current: Container) -> Trail:
-        """Return a new trail with what is known of a container that ran before it.
+    def _recognised(self, key: str, record: Trail, current: Container) -> Trail:
+        """Return a new record that keeps the uptime of an already running container.
 
-        It ran under an earlier revision with the same specification, or before this
-        daemon started: then it has proved itself already.
+        It ran under an earlier revision with the same spec, or before the daemon
+        started.
         """
-        if trail.life or not current.is_running:
-            return trail
+        if record.life or not current.is_running:
+            return record
         before = self.history.get(key)
         if before is None:
-            return backoff.adopted(trail, current, self.now)
+            return backoff.adopted(record, current, self.now)
         if before.life == current.life:
-            return replace(trail, life=before.life, since=before.since)
-        return trail
+            return replace(record, life=before.life, since=before.since)
+        return record
 
-    def _trail_of(self, replica: Replica) -> Trail:
-        """Return what is known of a replica, under its key or its former one."""
+    def _record_of(self, replica: Replica) -> Trail:
+        """Return a replica's restart record, from under its blue or green key."""
         about = self._about(replica)
         known = (self.history.get(each) for each in (replica.key, _other(replica.key)))
         same = (each for each in known if each is not None and each.about == about)
@@ -474,35 +476,35 @@ class _Scene:
 
     def _about(self, replica: Replica) -> str:
         about = f"{replica.version}:{container_spec.digest(replica, self.host)}"
-        found = replica.attempt
-        return f"{about}:{found.run}:{found.number}" if found else about
+        attempt = replica.attempt
+        return f"{about}:{attempt.run}:{attempt.number}" if attempt else about
 
-    def _trail(self, key: str, about: str) -> Trail:
-        """Return what is known under ``key``, nothing if it was about another thing."""
-        trail = self.history.get(key, Trail())
-        return trail if trail.about == about else Trail(about=about)
+    def _record(self, key: str, about: str) -> Trail:
+        """Return the record under ``key``, or a new one if its subject differs."""
+        record = self.history.get(key, Trail())
+        return record if record.about == about else Trail(about=about)
 
 
 def _is_run(container: Container) -> bool:
-    """Return whether a container is that of a run which has begun."""
+    """Return whether a container belongs to a job run that has started."""
     return container.attempt is not None and container.started_at > 0
 
 
 def _other(key: str) -> str:
-    """Return the key of the slot's other copy."""
+    """Return the slot's blue key for its green key, and vice versa."""
     return key.removesuffix(ELDER) if key.endswith(ELDER) else f"{key}{ELDER}"
 
 
-def _plan_of(rulings: list[_Ruling], is_busy: Callable[[str], bool]) -> Plan:
+def _plan_of(entries: list[_Entry], is_busy: Callable[[str], bool]) -> Plan:
     chains = [
         Chain(key=each.key, actions=each.actions, about=each.trail.about)
-        for each in rulings
+        for each in entries
         if each.actions and not is_busy(each.key)
     ]
-    wakes = [each.wake_at for each in rulings if each.wake_at is not None]
+    wakes = [each.wake_at for each in entries if each.wake_at is not None]
     return Plan(
         chains=tuple(chains),
-        statuses=tuple(each.status for each in rulings if each.status),
-        history={each.key: each.trail for each in rulings},
+        statuses=tuple(each.status for each in entries if each.status),
+        history={each.key: each.trail for each in entries},
         wake_at=min(wakes, default=None),
     )

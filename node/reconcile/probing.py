@@ -1,4 +1,4 @@
-"""Keeps asking the containers that have a health check, each life of one by itself."""
+"""Runs the periodic health check of each container in its own task."""
 
 import asyncio
 from collections.abc import Callable, Iterable
@@ -19,28 +19,28 @@ from node.reconcile.health import Pulse
 
 
 class Probing(Struct, kw_only=True):
-    """What the probes of all containers have shown; ``clock`` never jumps."""
+    """Runs the health checks and keeps their results; ``clock`` is monotonic."""
 
     prober: Prober
     agent: Agent
     bell: Bell
     clock: Callable[[], float]
     pulses: dict[str, Pulse] = field(default_factory=dict)
-    """By life."""
+    """By process key."""
     _tasks: dict[str, asyncio.Task[None]] = field(default_factory=dict)
     _checks: dict[str, Health] = field(default_factory=dict)
-    """What each life is probed by: a version may change that and nothing else."""
+    """Each process's health check; a revision may change it without a restart."""
 
     def verdicts(self) -> dict[str, Verdict]:
-        """Return what the probes say of each life."""
-        return {life: pulse.verdict for life, pulse in self.pulses.items()}
+        """Return the health verdict of each process."""
+        return {key: state.verdict for key, state in self.pulses.items()}
 
     def complaints(self) -> dict[str, str]:
-        """Return why lives are unhealthy."""
+        """Return why each unhealthy process is unhealthy."""
         return {
-            life: health.complaint(pulse, self._checks[life])
-            for life, pulse in self.pulses.items()
-            if pulse.verdict == "unhealthy" and life in self._checks
+            key: health.complaint(state, self._checks[key])
+            for key, state in self.pulses.items()
+            if state.verdict == "unhealthy" and key in self._checks
         }
 
     def keep(
@@ -50,7 +50,7 @@ class Probing(Struct, kw_only=True):
         containers: Iterable[Container],
         host: Host,
     ) -> None:
-        """Have one task for each running container that has a health check."""
+        """Keep one task for each running container that has a health check."""
         running = [each for each in containers if each.is_running]
         wanted = {
             container.life: (container, replica)
@@ -60,29 +60,29 @@ class Probing(Struct, kw_only=True):
             if container.slot == replica.slot
             and container.spec == container_spec.digest(replica, host)
         }
-        checks = {life: each.workload.health for life, (_, each) in wanted.items()}
-        for life in [k for k in self._tasks if self._checks[k] != checks.get(k)]:
-            self._tasks.pop(life).cancel()
-            self.pulses.pop(life, None)
-        self._checks = {life: each for life, each in checks.items() if each is not None}
-        for life in sorted(wanted.keys() - self._tasks.keys()):
-            task = group.create_task(self._probe(*wanted[life]))
-            self._tasks[life] = task
+        checks = {key: each.workload.health for key, (_, each) in wanted.items()}
+        for key in [k for k in self._tasks if self._checks[k] != checks.get(k)]:
+            self._tasks.pop(key).cancel()
+            self.pulses.pop(key, None)
+        self._checks = {key: each for key, each in checks.items() if each is not None}
+        for key in sorted(wanted.keys() - self._tasks.keys()):
+            task = group.create_task(self._probe(*wanted[key]))
+            self._tasks[key] = task
 
     async def _probe(self, container: Container, replica: Replica) -> None:
-        """Probe one life of a container until it is over."""
+        """Probe one container process until cancelled."""
         check = replica.workload.health
         if check is None:
             return
         policy = partial(permissions.egress_policy, self.agent, replica)
-        pulse = health.begin(self.clock(), check)
+        state = health.begin(self.clock(), check)
         while True:
-            self.pulses[container.life] = pulse
-            await asyncio.sleep(max(0.0, pulse.next_at - self.clock()))
+            self.pulses[container.life] = state
+            await asyncio.sleep(max(0.0, state.next_at - self.clock()))
             problem = await self.prober.probe(container, replica.workload, policy)
-            before, pulse = pulse, health.record(pulse, check, self.clock(), problem)
-            if pulse.verdict != before.verdict:
-                self.pulses[container.life] = pulse
+            before, state = state, health.record(state, check, self.clock(), problem)
+            if state.verdict != before.verdict:
+                self.pulses[container.life] = state
                 if problem:
                     self.agent.tell("unhealthy", container.slot, problem)
                 self.bell.plan()

@@ -1,8 +1,8 @@
-"""Decides what a job needs next: work that ends, and is started again when it is due.
+"""Decides the next actions for a job's container.
 
-What is due, and how often it may be tried, `node.runs` says. Here its container is made
-and started like any other; the container of its last run stays until the next one, for
-its log, without its secrets.
+`node.runs` decides which run is due and how often to retry it. Its container is then
+created and started like any other. The last run's container is kept for its log,
+without its secrets, until the next run.
 """
 
 from msgspec.structs import replace
@@ -16,49 +16,49 @@ from node.rollout.trial import Look
 from node.runs.stand import Stand
 
 
-def decide(case: Case, stand: Stand) -> Step:
-    """Return the next step; no actions means nothing can or need be done now."""
-    idle = _tidy(case) if stand.attempt is None else ()
-    said = Step(
-        state=stand.state,
+def decide(inputs: Case, job: Stand) -> Step:
+    """Return a job's next step; it has no actions if none are due."""
+    idle = _tidy(inputs) if job.attempt is None else ()
+    step = Step(
+        state=job.state,
         actions=idle,
-        is_healthy=stand.is_healthy,
-        reason=stand.reason,
-        wake_at=stand.wake_at,
+        is_healthy=job.is_healthy,
+        reason=job.reason,
+        wake_at=job.wake_at,
     )
-    if stand.is_begun:
-        return replace(said, actions=_stop(case, stand))
-    lacking = None if stand.state == "done" else _lacking(case)
-    if lacking is not None:
-        return lacking
-    return said if stand.attempt is None else _start(case, said)
+    if job.is_begun:
+        return replace(step, actions=_stop(inputs, job))
+    waiting = None if job.state == "done" else _missing_prerequisite(inputs)
+    if waiting is not None:
+        return waiting
+    return step if job.attempt is None else _start(inputs, step)
 
 
-def _lacking(case: Case) -> Step | None:
-    """Return the waiting for what a job needs at its next start, None for nothing."""
-    if not case.image_id:
-        architecture = case.host.architecture
+def _missing_prerequisite(inputs: Case) -> Step | None:
+    """Return the step that waits for a job's image or secrets, or None."""
+    if not inputs.image_id:
+        architecture = inputs.host.architecture
         reason = f"cannot run here: the image was not signed for {architecture}"
         return Step(state="failed", reason=reason)
-    needs_image = case.kept is None and not case.has_image
-    if reason := case.replica.waits_for:
+    needs_image = inputs.kept is None and not inputs.has_image
+    if reason := inputs.replica.waits_for:
         return Step(state="waiting", reason=reason, needs_image=needs_image)
     return Step(state="pulling", needs_image=True) if needs_image else None
 
 
-def _start(case: Case, said: Step) -> Step:
-    """Return how what is due is started, or what it has to wait for."""
-    if case.now < backoff.ready_at(case.trail):
-        return next_step.pausing(case)
-    blocked = next_step.blocked(case)
-    starting = replace(said, state="starting", actions=next_step.bring_up(case))
+def _start(inputs: Case, step: Step) -> Step:
+    """Return the step that starts the due run, or waits for a backoff or port."""
+    if inputs.now < backoff.ready_at(inputs.trail):
+        return next_step.pausing(inputs)
+    blocked = next_step.blocked(inputs)
+    starting = replace(step, state="starting", actions=next_step.bring_up(inputs))
     return blocked or starting
 
 
 def look_at(status: ReplicaStatus) -> Look:
-    """Return how a job is doing, for the trial of its version.
+    """Return a job's health sample, for the bake time of its revision.
 
-    One that runs has its own time-out, which may be longer than a trial's.
+    A running job does not start the deadline, because its own timeout may be longer.
     """
     has_failed = status.state == "failed"
     return Look(
@@ -73,12 +73,12 @@ def look_at(status: ReplicaStatus) -> Look:
     )
 
 
-def _stop(case: Case, stand: Stand) -> tuple[Action, ...]:
-    """Return how a run is stopped that takes too long, or writes too much."""
-    current, reason = case.current, stand.stops or case.excess
+def _stop(inputs: Case, job: Stand) -> tuple[Action, ...]:
+    """Return the action that stops a run over its timeout or storage limit."""
+    current, reason = inputs.current, job.stops or inputs.excess
     if current is None or not current.is_running or not reason:
         return ()
-    is_immediate = stand.is_immediate or bool(case.excess)
+    is_immediate = job.is_immediate or bool(inputs.excess)
     return (
         Stop(
             slot=current.slot,
@@ -89,13 +89,17 @@ def _stop(case: Case, stand: Stand) -> tuple[Action, ...]:
     )
 
 
-def _tidy(case: Case) -> tuple[Action, ...]:
-    """Return what goes while nothing is due: all but the container of the last run."""
-    last = max(case.others, key=lambda each: (each.started_at, each.name), default=None)
+def _tidy(inputs: Case) -> tuple[Action, ...]:
+    """Return the cleanup for an idle job: only the last run's container stays."""
+    last = max(
+        inputs.others,
+        key=lambda container: (container.started_at, container.name),
+        default=None,
+    )
     actions: list[Action] = []
-    for each in case.others:
-        if each is not last or each.is_running or each.attempt is None:
-            actions += next_step.leave(each, "replaced", case.provided)
-        elif each.name in case.provided:
-            actions.append(Wipe(container=each.name, reason="its run is over"))
+    for container in inputs.others:
+        if container is not last or container.is_running or container.attempt is None:
+            actions += next_step.leave(container, "replaced", inputs.provided)
+        elif container.name in inputs.provided:
+            actions.append(Wipe(container=container.name, reason="its run finished"))
     return tuple(actions)

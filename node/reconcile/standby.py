@@ -1,8 +1,8 @@
-"""What a device gets ready for slots that it may have to run one day.
+"""Standby images and containers, prepared for slots that may fail over to here.
 
-Fetching an image takes minutes and making a container longer than starting it: whoever
-takes over a lost neighbour's work need not wait for either. A container that was made
-ahead has never run; it goes when its slot is no longer this device's to take over.
+A pull takes minutes, and creating a container takes longer than starting it, so both
+are done ahead of a takeover. A standby container has never run. It is removed when this
+device is no longer next in line for its slot.
 """
 
 from collections.abc import Iterable, Mapping
@@ -16,24 +16,24 @@ from node.containers.replica import Container, Replica, Sighting
 
 
 def missing_images(
-    standbys: Iterable[Replica], here: AbstractSet[str], host: Host
+    standbys: Iterable[Replica], present: AbstractSet[str], host: Host
 ) -> dict[str, Replica]:
-    """Return the images that are not here, each with one that will need it."""
-    return {image: each for each in standbys if (image := lacking(each, here, host))}
+    """Return each missing image ID with a replica that needs it."""
+    return {image: each for each in standbys if (image := lacking(each, present, host))}
 
 
-def lacking(replica: Replica, here: AbstractSet[str], host: Host) -> str | None:
-    """Return the image to fetch next: None if all are here, "" if none would run."""
+def lacking(replica: Replica, present: AbstractSet[str], host: Host) -> str | None:
+    """Return the next image to pull; None if all are present, "" if none is signed."""
     wanted = container_spec.image_ids(replica, host.architecture) or ("",)
-    return next((each for each in wanted if each not in here), None)
+    return next((each for each in wanted if each not in present), None)
 
 
 def spares(standbys: Iterable[Replica], own: AbstractSet[Slot]) -> dict[Slot, Replica]:
-    """Return the slots of neighbours whose containers may be made ahead.
+    """Return the neighbours' slots whose containers can be created in advance.
 
-    Not ``strict`` ones, which have the term of their takeover inside; nor those with
-    volumes, which come with the container and would stay; nor those of work that ends,
-    which belong to one run.
+    Excluded are ``strict`` replicas, whose spec includes the takeover's term; replicas
+    with volumes, which would be left behind; and jobs, whose containers belong to a
+    run.
     """
     return {
         each.slot: each
@@ -45,16 +45,18 @@ def spares(standbys: Iterable[Replica], own: AbstractSet[Slot]) -> dict[Slot, Re
     }
 
 
-def has_image_volumes(replica: Replica, sighting: Sighting, host: Host) -> bool:
-    """Return whether its container would come with volumes: it cannot be a spare."""
+def has_image_volumes(replica: Replica, snapshot: Sighting, host: Host) -> bool:
+    """Return whether its container would create volumes, which a standby must not."""
     image_id = container_spec.image_id(replica, host.architecture)
-    declared = sighting.volume_paths.get(image_id, ())
+    declared = snapshot.volume_paths.get(image_id, ())
     return bool(image_volumes.uncovered(replica.workload, declared))
 
 
-def is_spare(container: Container, spares: Mapping[Slot, Replica], host: Host) -> bool:
-    """Return whether a container was made ahead, and is still what may be needed."""
-    replica = spares.get(container.slot)
+def is_spare(
+    container: Container, standbys: Mapping[Slot, Replica], host: Host
+) -> bool:
+    """Return whether a container is a standby that is still up to date."""
+    replica = standbys.get(container.slot)
     return (
         replica is not None
         and container.has_never_run

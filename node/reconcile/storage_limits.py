@@ -1,8 +1,8 @@
-"""Says which containers write more than their `ephemeral_storage`.
+"""Enforces `ephemeral_storage`, the limit on a container's writable layer.
 
-Ordinary file systems have no such limit, so Podman counts what a container wrote. It
-reads all files for that; so it is asked when the disk took as much as the container may
-still write, and now and then because somebody else may have made room meanwhile.
+Ordinary file systems have no such quota, so Podman measures the layer, which means
+reading all its files. It is measured when total disk use has grown by the container's
+remaining allowance, and periodically in case other files were deleted meanwhile.
 """
 
 import asyncio
@@ -20,36 +20,36 @@ from node.containers.replica import Container, Replica
 from node.containers.runtime import Runtime
 
 LOOK_EVERY = 10.0
-"""Seconds between looks at how full the disk is; that costs nothing."""
+"""Seconds between checks of the free disk space, which are cheap."""
 COUNT_EVERY = 6 * 3600.0
-"""Seconds between counts while the disk takes little."""
+"""Seconds between measurements while disk use grows little."""
 REST = 100.0
-"""Times as long as a count took until the next one: a hundredth of a core at most."""
+"""Pause after a measurement, in multiples of its duration: at most 1 % of a core."""
 
 
 class Count(Struct, frozen=True, kw_only=True):
-    """What a container had written at one moment, and what the disk took since."""
+    """A container's last measured size, and the growth of disk use since then."""
 
     size: int
     at: float
     took: float = 0.0
     """Seconds."""
     free: int
-    """Bytes that the disk had left at the last look."""
+    """Free bytes on the disk at the last check."""
     since: int = 0
-    """Bytes that the disk took from look to look; what was freed is not taken off."""
+    """Bytes by which disk use grew between checks; decreases are ignored."""
 
 
-def looked(count: Count, free: int) -> Count:
-    """Return a count after a look at the disk."""
-    return replace(count, free=free, since=count.since + max(0, count.free - free))
+def looked(usage: Count, free: int) -> Count:
+    """Return the usage updated with the current free disk space."""
+    return replace(usage, free=free, since=usage.since + max(0, usage.free - free))
 
 
-def is_due(count: Count, limit: int, now: float) -> bool:
-    """Return whether a container may be above its limit by now."""
-    if now < count.at + REST * count.took:
+def is_due(usage: Count, limit: int, now: float) -> bool:
+    """Return whether a container may have exceeded its limit and must be measured."""
+    if now < usage.at + REST * usage.took:
         return False
-    return count.size + count.since > limit or now >= count.at + COUNT_EVERY
+    return usage.size + usage.since > limit or now >= usage.at + COUNT_EVERY
 
 
 def limits(
@@ -69,16 +69,16 @@ def limits(
 
 
 class StorageLimits(Struct, kw_only=True):
-    """The limits of one device's containers, and who is above them."""
+    """Finds the containers that exceed their storage limit."""
 
     runtime: Runtime
     free: Callable[[], int]
-    """Returns the bytes that the disk has left."""
+    """Returns the free disk space in bytes."""
     clock: Callable[[], float]
-    """Never jumps."""
+    """A monotonic clock."""
     on_excess: Callable[[], None]
     excess: Mapping[str, str] = field(default_factory=dict)
-    """Container ID → why it has to go."""
+    """Container ID → message about its exceeded limit."""
     _limits: Mapping[str, int] = field(default_factory=dict)
     _counts: dict[str, Count] = field(default_factory=dict)
 
@@ -89,30 +89,30 @@ class StorageLimits(Struct, kw_only=True):
         self._counts = {k: each for k, each in self._counts.items() if k in limits}
 
     async def run(self) -> None:
-        """Look now and then until cancelled."""
+        """Check the limits periodically until cancelled."""
         while True:
             await asyncio.sleep(LOOK_EVERY)
             if self._limits:
                 await self.look()
 
     async def look(self) -> None:
-        """Have it counted what those wrote that may be above their limit."""
+        """Measure the containers that may be over their limit; record violations."""
         for container, limit in self._limits.items():
             if container in self.excess:
                 continue
-            with suppress(EdgeError):  # the next look asks again
+            with suppress(EdgeError):  # the next check retries
                 size = await self._size(container, limit)
                 if size > limit and container in self._limits:
                     self.excess = {**self.excess, container: _reason(size, limit)}
                     self.on_excess()
 
     async def _size(self, container: str, limit: int) -> int:
-        """Return what a container wrote, counted now if that may matter."""
+        """Return a container's size, measuring it again only if that is due."""
         free, now = self.free(), self.clock()
         if container in self._counts:
-            count = self._counts[container] = looked(self._counts[container], free)
-            if not is_due(count, limit, now):
-                return count.size
+            usage = self._counts[container] = looked(self._counts[container], free)
+            if not is_due(usage, limit, now):
+                return usage.size
         size = await self.runtime.written(container)
         took = self.clock() - now
         self._counts[container] = Count(size=size, at=now, took=took, free=free)
@@ -120,6 +120,6 @@ class StorageLimits(Struct, kw_only=True):
 
 
 def _reason(size: int, limit: int) -> str:
-    """Return why a container is ended, in the words of one without memory."""
+    """Return the message for an exceeded limit, worded like the out-of-memory one."""
     wrote = f"wrote {size / MIB:.0f} MiB outside of its volumes"
     return f"{wrote}, its limit is {limit / MIB:.4g} MiB"
