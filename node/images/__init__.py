@@ -1,1 +1,1 @@
-"""Open this to change how images come to this device, and when they go."""
+"""Container images on the device: pulls, integrity checks and garbage collection."""

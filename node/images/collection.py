@@ -1,9 +1,9 @@
-"""Removes images that this daemon fetched itself and nothing needs any more.
+"""Image garbage collection: removes unused images that this daemon pulled.
 
-What it fetched is on disk before each of them is asked for, and nothing else is ours to
-remove: if that file is damaged or full, images stay, nothing worse.
-`node.images.needed` decides which one may go. Podman removes none that a container
-uses or that carries another name: it is never forced.
+Each image is recorded on disk before its pull, and only recorded images are removed. If
+that record is damaged or full, images simply stay. `node.images.retention` decides
+which image may go. Removal is never forced, so Podman keeps images that are in use or
+have other names.
 """
 
 from collections.abc import Iterable, Mapping
@@ -28,7 +28,7 @@ from node.images.relay import partial
 
 FILE = "images.json"
 IMAGES_MAX = 256
-"""Of a device; more are fetched as well, and stay until somebody removes them."""
+"""Images recorded per device; further ones are pulled but never removed."""
 NAME_MAX = 256  # characters
 NAMES_MAX = 8  # names under which one image was fetched
 FILE_MAX = 1024 * 1024  # bytes; a full one has about 600 KiB
@@ -36,22 +36,21 @@ Names = Annotated[tuple[Short, ...], Meta(max_length=NAMES_MAX)]
 
 
 class Stock:
-    """One small file; what did not change is not written again."""
+    """The on-disk record of the images that this daemon pulled."""
 
     def __init__(self, folder: Path) -> None:
-        """Keep it in ``folder``; nothing is read yet."""
         self.folder = folder
         self._path = folder / FILE
         self._images: dict[str, tuple[str, ...]] = {}
 
     def load(self) -> None:
-        """Read what was kept; raise `StoreError` when it is damaged, and begin anew."""
+        """Load the record; if it is damaged, stay empty and raise `StoreError`."""
         content = checksum.read(self._path, at_most=FILE_MAX)
         try:
-            kept = msgspec.json.decode(content or b"{}", type=dict[Digest, Names])
+            stored = msgspec.json.decode(content or b"{}", type=dict[Digest, Names])
         except (msgspec.MsgspecError, UnicodeError) as error:
             raise StoreError(f"cannot use {self._path}: {error}") from error
-        self._images = dict(kept)
+        self._images = dict(stored)
 
     @property
     def images(self) -> Mapping[str, tuple[str, ...]]:
@@ -59,9 +58,9 @@ class Stock:
         return self._images
 
     def add(self, image: str, name: str) -> None:
-        """Note an image before it is fetched; raise `StoreError` if it cannot be.
+        """Record an image before its pull; raise `StoreError` if the write fails.
 
-        ``name`` is a repository, or one with the tag that we give.
+        ``name`` is a repository, with or without the local tag.
         """
         known = self._images.get(image, ())
         is_full = image not in self._images and len(self._images) >= IMAGES_MAX
@@ -70,7 +69,7 @@ class Stock:
         self._save({**self._images, image: (*known, name)})
 
     def drop(self, image: str) -> None:
-        """Forget an image: it is gone, or not ours alone; raises `StoreError`."""
+        """Forget a removed or shared image; raises `StoreError`."""
         if image in self._images:
             self._save({i: n for i, n in self._images.items() if i != image})
 
@@ -80,52 +79,56 @@ class Stock:
 
 
 KEY = "collect "
-"""Before an image ID: names its removal among what is in flight."""
+"""Prefix of the in-flight key for an image's removal."""
 
 
 class Collection(Struct, kw_only=True):
-    """The images of one device, as far as they are its own."""
+    """The garbage collector for the images that this daemon pulled."""
 
     agent: Agent
     runtime: Runtime
     stock: Stock
     architecture: str
     sizes: Mapping[str, int] = field(default_factory=dict)
-    """Image ID → bytes of disk, for those that there was no room for."""
+    """Image ID → bytes needed, for pulls that did not fit on the disk."""
     _idle: Mapping[str, float] = field(default_factory=dict)
 
     def load(self) -> None:
-        """Take up what was fetched before; what is not known is not removed."""
+        """Load the record of pulled images; unrecorded images are never removed."""
         try:
             self.stock.load()
         except StoreError as error:
-            self.agent.tell("damaged", FILE, f"{error}; images fetched before stay")
+            self.agent.tell(
+                "damaged",
+                FILE,
+                f"{error}; images pulled earlier will not be garbage-collected",
+            )
 
     async def expect(self, pull: Pull) -> None:
-        """Note an image that is about to be fetched, unless somebody brought it."""
+        """Record an image that is about to be pulled, unless it is already present."""
         image = pull.platform.image_id
         if await self.runtime.has_image(image):
             return
         try:
             self.stock.add(image, pull.image.reference)
             self.stock.add(image, needed.local_name(pull.image, pull.platform))
-        except StoreError as error:  # fetching it matters more than removing it
+        except StoreError as error:  # the pull matters more than its later cleanup
             self.agent.tell("failed", FILE, str(error))
 
     async def missed(self, pull: Pull) -> None:
-        """Forget an image that did not come: whoever brings it next, it is theirs."""
+        """Forget an image whose pull failed, so another user's copy is not removed."""
         if not await self.runtime.has_image(pull.platform.image_id):
             self._drop(pull.platform.image_id)
 
     def ripe(
-        self, replicas: Iterable[Replica], used: Iterable[str], room: Room, now: float
+        self, replicas: Iterable[Replica], used: Iterable[str], space: Room, now: float
     ) -> Ripe:
-        """Return what may go; ``replicas`` are those that run, or may have to.
+        """Return the next image to remove; ``replicas`` includes the standbys.
 
-        What came of an image that nobody waits for any more goes at once.
+        Partial downloads that are no longer needed are deleted immediately.
         """
         agent, replicas, used = self.agent, tuple(replicas), frozenset(used)
-        held = Held(
+        usage = Held(
             replicas=replicas,
             places=(*agent.places.values(), *agent.kept()),
             deployments=agent.ledger.deployments,
@@ -135,23 +138,25 @@ class Collection(Struct, kw_only=True):
         )
         images = needed.of(replicas, self.architecture)
         short = max((self.sizes.get(each, 0) for each in images), default=0)
-        need = replace(needed.need(held, self.architecture, used), disk=short)
-        partial.sweep(self.stock.folder, needed.awaited(need, used, room))
-        found = needed.ripe(self.stock.images, need, self._idle, room, now)
-        self._idle = found.idle
-        return found
+        need = replace(needed.need(usage, self.architecture, used), disk=short)
+        partial.sweep(self.stock.folder, needed.awaited(need, used, space))
+        removal = needed.ripe(self.stock.images, need, self._idle, space, now)
+        self._idle = removal.idle
+        return removal
 
-    async def remove(self, ripe: Ripe, now: float) -> None:
-        """Remove an image; one that is not ours alone is left, and forgotten.
+    async def remove(self, removal: Ripe, now: float) -> None:
+        """Remove an image; one with other names is kept and forgotten.
 
-        Raises what `Runtime` raises; then it is tried again much later.
+        Raises what `Runtime` raises; the removal is then retried much later.
         """
-        self._idle = {**self._idle, ripe.image: now}
-        names = self.stock.images.get(ripe.image, ())
-        is_gone = await self.runtime.discard(ripe.image, names)
-        said = "removed" if is_gone else "left: it has names that are not ours"
-        self.agent.tell("image", ripe.image, f"{said}; {ripe.reason}")
-        self._drop(ripe.image)
+        self._idle = {**self._idle, removal.image: now}
+        names = self.stock.images.get(removal.image, ())
+        is_gone = await self.runtime.discard(removal.image, names)
+        result = (
+            "removed" if is_gone else "kept: it has names that Tutti did not give it"
+        )
+        self.agent.tell("image", removal.image, f"{result}; {removal.reason}")
+        self._drop(removal.image)
 
     def _drop(self, image: str) -> None:
         try:

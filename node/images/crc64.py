@@ -1,17 +1,22 @@
-"""CRC-64 as Podman keeps it of every file of an image (the polynomial of ISO 3309).
+"""CRC-64 (ISO 3309 polynomial), the checksum Podman stores for each image file.
 
-Python has none. A loop over bytes would take minutes for an image; here the whole
-message is one number, and half of what is left is folded into the rest at once:
-``x**64 = x**4 + x**3 + x + 1``, and squaring both sides holds as well.
+Python has none, and a byte loop would take minutes per image. Here the data is one big
+integer, and each step folds half of it into the rest, using ``x**64 = x**4 + x**3 + x +
+1``, which stays true when both sides are squared.
 """
 
 SIZE = 64  # bits
 ONES = (1 << SIZE) - 1
-TERMS = (60, 61, 63, 64)  # bits that a term moves by, counted from the lowest one
+TERMS = (
+    60,
+    61,
+    63,
+    64,
+)  # the shift of each polynomial term, counted from the lowest bit
 
 
 def update(data: bytes, before: int = 0) -> int:
-    """Return the sum of all data so far; ``before`` is that of what came before."""
+    """Return the running CRC; ``before`` is the CRC of the preceding data."""
     value = int.from_bytes(data, "little") ^ before ^ ONES
     left = 8 * len(data)
     while left:
@@ -26,7 +31,7 @@ def update(data: bytes, before: int = 0) -> int:
 
 
 def _scale(left: int) -> int:
-    """Return the largest power of two by which so many bits can be folded."""
+    """Return the largest power of two by which ``left`` bits can be folded."""
     widest = (left + SIZE) // (TERMS[0] + TERMS[-1])
     scale: int = 1 << max(0, widest.bit_length() - 1)
     return scale

@@ -1,8 +1,8 @@
-"""Looks whether an image on this disk is still what was fetched: a process of its own.
+"""A subprocess that checks an image's files for corruption on disk.
 
-A power cut leaves files short or empty that were not written yet, a worn card leaves
-nonsense. Podman notices neither, but keeps the size and sum of every file
-(``tar-split``). All of an image is read for it, which takes a second for 100 MiB.
+A power cut can truncate files, and a worn card can garble them. Podman notices neither,
+but it stores each file's size and checksum (``tar-split``). The check reads the whole
+image, at about 100 MiB per second.
 """
 
 import base64
@@ -18,13 +18,13 @@ import msgspec
 
 from node.images import crc64, podman_store
 
-FILE = 1  # the type of an entry that speaks of a file
+FILE = 1  # in tar-split
 CHUNK = 64 * 1024
-IDLE = 19  # nice(2): whatever else runs here comes first
+IDLE = 19  # the lowest CPU priority
 
 
 class Damage(msgspec.Struct, frozen=True, kw_only=True):
-    """What is wrong with an image, nothing when ``file`` is empty."""
+    """The first corrupt file of an image; ``file`` is empty if it is intact."""
 
     file: str = ""
     images: tuple[str, ...] = ()
@@ -32,7 +32,7 @@ class Damage(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class _Entry(msgspec.Struct, frozen=True):
-    """What Podman noted of a file; one without content has no payload."""
+    """A file's tar-split entry; an empty file has no checksum payload."""
 
     type: int
     name: str = ""
@@ -41,67 +41,67 @@ class _Entry(msgspec.Struct, frozen=True):
 
 
 def look(store: Path, image_id: str) -> Damage:
-    """Return what is wrong with an image; one that is not here has nothing wrong."""
+    """Check an image for corrupt files; a missing image counts as intact."""
     layers, images = podman_store.layers(store), podman_store.images(store)
     if image_id not in images:
         return Damage()
-    found = {
+    corrupt = {
         layer: file
         for layer in podman_store.chain(images[image_id], layers)
-        if (file := next(_wrong(store, layer), ""))
+        if (file := next(_corrupt_files(store, layer), ""))
     }
     sharing = (
         each.id
         for each in images.values()
-        if not found.keys().isdisjoint(podman_store.chain(each, layers))
+        if not corrupt.keys().isdisjoint(podman_store.chain(each, layers))
     )
-    return Damage(file=next(iter(found.values()), ""), images=tuple(sorted(sharing)))
+    return Damage(file=next(iter(corrupt.values()), ""), images=tuple(sorted(sharing)))
 
 
-def _wrong(store: Path, layer: str) -> Iterator[str]:
-    """Yield the files of a layer that are not what was fetched."""
-    for notes in store.glob(f"*-layers/{layer}.tar-split.gz"):
-        driver = notes.parent.name.removesuffix("-layers")
+def _corrupt_files(store: Path, layer: str) -> Iterator[str]:
+    """Yield the files of a layer that differ from what was pulled."""
+    for metadata in store.glob(f"*-layers/{layer}.tar-split.gz"):
+        driver = metadata.parent.name.removesuffix("-layers")
         folder = store / driver / layer / "diff"
         if not folder.is_dir():  # `vfs` keeps whole file systems
             folder = store / driver / "dir" / layer
         try:
-            for entry in _files(notes):
-                if entry.size and not _is_whole(folder, entry):
+            for entry in _files(metadata):
+                if entry.size and not _is_intact(folder, entry):
                     yield entry.name
         except (OSError, EOFError, zlib.error, msgspec.MsgspecError):
-            yield f"the notes of layer {layer[:12]}"
+            yield f"the metadata of layer {layer[:12]}"
 
 
-def _files(notes: Path) -> Iterator[_Entry]:
-    """Yield what Podman noted of each file of a layer."""
-    if not notes.stat().st_size:
+def _files(metadata: Path) -> Iterator[_Entry]:
+    """Yield the tar-split entry of each file in a layer."""
+    if not metadata.stat().st_size:
         raise EOFError  # gzip would take that for no files
-    with gzip.open(notes) as lines:
+    with gzip.open(metadata) as lines:
         for line in lines:
             entry = msgspec.json.decode(line, type=_Entry)
             if entry.type == FILE:
                 yield entry
 
 
-def _is_whole(folder: Path, entry: _Entry) -> bool:
+def _is_intact(folder: Path, entry: _Entry) -> bool:
     path = folder / entry.name.lstrip("/")
     try:
         if path.lstat().st_size != entry.size:
             return False
-        found = 0
+        crc = 0
         with path.open("rb") as file:
             while part := file.read(CHUNK):
-                found = crc64.update(part, found)
+                crc = crc64.update(part, crc)
     except PermissionError:
-        return True  # the unit leaves us what is root's, or anybody may read
+        return True  # the sandboxed daemon may not read every file
     except OSError:
         return False
-    return base64.b64encode(found.to_bytes(8, "big")).decode() == entry.payload
+    return base64.b64encode(crc.to_bytes(8, "big")).decode() == entry.payload
 
 
 def main() -> None:
-    """Say what is wrong with the image of the second argument."""
+    """Check the image given as ``STORE IMAGE_ID``, and print the result as JSON."""
     with suppress(OSError):  # a unit's filter may forbid it
         os.nice(IDLE)
     store, image_id = sys.argv[1:]

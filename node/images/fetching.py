@@ -1,4 +1,4 @@
-"""Has Podman fetch an image from our relay, which asks the registry."""
+"""Pulls images, through the local registry proxy where possible."""
 
 import os
 from collections.abc import Callable
@@ -20,102 +20,107 @@ from node.images.relay.process import RelayProcess
 
 
 class Fetching(Struct, kw_only=True):
-    """How images come to one device."""
+    """Pulls images for one device, and tracks their progress and failures."""
 
     runtime: Runtime
     relay: RelayProcess
     access: Callable[[str], Access | None]
-    """Returns what an operator said of the registry of an image."""
+    """Returns the operator's login and settings for an image's registry."""
     room: Callable[[], Room]
     folder: Path
-    """The device's state: what came of slow layers is kept in there."""
+    """The state folder, in which partial downloads are kept."""
     is_confined: Callable[[str], bool] = lambda _: False
     """Returns `Fetch.is_confined` for an image."""
     needed: dict[str, int] = field(default_factory=dict)
-    """Image ID → bytes of disk, for those that there was no room for."""
+    """Image ID → bytes needed, for pulls that did not fit on the disk."""
     _failed: dict[str, tuple[str, Access | None]] = field(default_factory=dict)
-    """Image ID → its name, and what an operator had said of its registry."""
+    """Image ID → its reference, and the registry login with which the pull failed."""
     _open: dict[str, str] = field(default_factory=dict)
-    """Image ID → what the relay calls it."""
+    """Image ID → its request ID at the proxy."""
 
     @property
     def steps(self) -> dict[str, str]:
-        """Return image ID → how far it is, for pulls that take a while."""
-        found = {image: self.relay.step(ident) for image, ident in self._open.items()}
-        return {image: words for image, words in found.items() if words}
+        """Return image ID → progress message, for slow pulls."""
+        messages = {
+            image: self.relay.step(ident) for image, ident in self._open.items()
+        }
+        return {image: text for image, text in messages.items() if text}
 
     def renewed(self) -> frozenset[str]:
-        """Return images that failed, of whose registry an operator says more by now.
+        """Return, once each, the failed images whose registry login has since changed.
 
-        Each of them once: nobody should wait for hours who just logged in.
+        Their backoff is reset, so that a new login takes effect immediately.
         """
         failed = self._failed.items()
-        found = {image for image, (name, said) in failed if self.access(name) != said}
-        for image in found:
+        changed = {
+            image for image, (name, login) in failed if self.access(name) != login
+        }
+        for image in changed:
             del self._failed[image]
-        return frozenset(found)
+        return frozenset(changed)
 
     async def ask(self, pull: Pull) -> None:
-        """Raise where an image that is here could not be fetched again now."""
-        order = await self._order(pull)
-        if order is None:  # Podman asks as well, and finds all of it here
+        """Raise if an image that is present could not be pulled again now."""
+        request = await self._proxy_request(pull)
+        if request is None:  # Podman contacts the registry but downloads nothing
             await self.runtime.pull(pull.image, pull.platform)
             return
         try:
-            answer = await self.relay.offer(order)
+            answer = await self.relay.offer(request)
         finally:
-            await self.relay.close(order.id)
+            await self.relay.close(request.id)
         if isinstance(answer, Trouble):
             raise _error(pull, answer)
 
     async def fetch(self, pull: Pull) -> None:
-        """Fetch an image; raise what says why it does not come, and what to do.
+        """Pull an image.
 
-        Raises what `Runtime.pull` raises, and `TemporaryError` with the seconds that a
-        registry wants to be left alone.
+        Raises what `Runtime.pull` raises, and `TemporaryError` with the delay that the
+        registry requested.
         """
-        order = await self._order(pull)
-        if order is None:
+        request = await self._proxy_request(pull)
+        if request is None:
             await self.runtime.pull(pull.image, pull.platform)
             return
         image = pull.platform.image_id
-        order = msgspec.structs.replace(
-            order, partial=str(partial.place(self.folder, image))
+        request = msgspec.structs.replace(
+            request, partial=str(partial.place(self.folder, image))
         )
-        self._open[image] = order.id
+        self._open[image] = request.id
         self._failed.pop(image, None)
-        said = self.access(pull.image.reference)
+        login = self.access(pull.image.reference)
         try:
-            await self._relayed(pull, order)
+            await self._pull_via_proxy(pull, request)
         except EdgeError:
-            self._failed[image] = (pull.image.reference, said)
+            self._failed[image] = (pull.image.reference, login)
             raise
         finally:
             del self._open[image]
-            await self.relay.close(order.id)
+            await self.relay.close(request.id)
 
     async def identify(self, pull: Pull) -> str:
-        """Return the ID of an image that was signed by its manifest alone.
+        """Return the ID of an image that was signed only by its manifest digest.
 
-        Raises what `fetch` raises. Where only Podman knows the way, it fetches it all.
+        Raises as `pull_image` does. If the proxy cannot be used, Podman pulls the
+        image.
         """
-        order = await self._order(pull)
-        if order is None:
+        request = await self._proxy_request(pull)
+        if request is None:
             return await self.runtime.pull(pull.image, pull.platform)
-        said = self.access(pull.image.reference)
+        login = self.access(pull.image.reference)
         try:
-            answer = await self.relay.offer(order)
+            answer = await self.relay.offer(request)
         finally:
-            await self.relay.close(order.id)
+            await self.relay.close(request.id)
         if not isinstance(answer, Trouble):
             return answer.image_id
-        if said is None and answer.is_locked_out:
-            return await self._alone(pull, answer)
-        self._failed[pull.platform.image_id] = (pull.image.reference, said)
+        if login is None and answer.is_locked_out:
+            return await self._pull_directly(pull, answer)
+        self._failed[pull.platform.image_id] = (pull.image.reference, login)
         raise _error(pull, answer)
 
-    async def _order(self, pull: Pull) -> Fetch | None:
-        """Return what the relay is told, None where Podman goes alone."""
+    async def _proxy_request(self, pull: Pull) -> Fetch | None:
+        """Return the request for the proxy, or None if Podman must pull directly."""
         reference = pull.image.reference
         registry, _, repository = reference.partition("/")
         settings = await self.runtime.registries()
@@ -133,26 +138,26 @@ class Fetching(Struct, kw_only=True):
             is_confined=self.is_confined(reference),
         )
 
-    async def _relayed(self, pull: Pull, order: Fetch) -> None:
-        answer = await self.relay.offer(order)
+    async def _pull_via_proxy(self, pull: Pull, request: Fetch) -> None:
+        answer = await self.relay.offer(request)
         if isinstance(answer, Trouble):
             is_known = self.access(pull.image.reference) is not None
             if is_known or not answer.is_locked_out:
                 raise _error(pull, answer)
-            await self._alone(pull, answer)
+            await self._pull_directly(pull, answer)
             return
         self._check_room(pull, answer.needed)
         try:
-            detour = Detour(answer.source, needed.local_name(pull.image, pull.platform))
-            await self.runtime.pull(pull.image, pull.platform, detour)
+            via = Detour(answer.source, needed.local_name(pull.image, pull.platform))
+            await self.runtime.pull(pull.image, pull.platform, via)
         except RuntimeFailure as error:
-            trouble = self.relay.trouble(order.id)
+            trouble = self.relay.trouble(request.id)
             raise (_error(pull, trouble) if trouble else error) from error
 
-    async def _alone(self, pull: Pull, trouble: Trouble) -> str:
-        """Let Podman try where nobody told us how to get in; return the image's ID.
+    async def _pull_directly(self, pull: Pull, trouble: Trouble) -> str:
+        """Let Podman pull directly when we have no login; return the image's ID.
 
-        It may have been told on this device: ``podman login``, ``certs.d``.
+        Podman may have local credentials: ``podman login``, ``certs.d``.
         """
         try:
             return await self.runtime.pull(pull.image, pull.platform)
@@ -160,7 +165,7 @@ class Fetching(Struct, kw_only=True):
             raise _error(pull, trouble) from error
 
     def _check_room(self, pull: Pull, needed: int) -> None:
-        """Refuse, before a layer is fetched, what would fill the disk."""
+        """Raise before any layer is downloaded if the image would fill the disk."""
         image = pull.platform.image_id
         self.needed.pop(image, None)
         problem = disk_space.shortage(self.room(), pull.image, needed)

@@ -1,9 +1,9 @@
-"""Has an image fetched anew that the disk damaged.
+"""Repairs images that are corrupt on disk, by removing and pulling them again.
 
-Only what failed a few times in a row is looked at, once a day, and only what is
-provably damaged goes (`node.images.damage`): a program that merely fails keeps its
-image. Before anything is removed its registry has to answer, and the day is on disk: a
-card that damages whatever is written costs one pull a day.
+An image is checked only after several consecutive failures, at most once a day, and is
+removed only if it is provably corrupt (`node.images.damage`). First its registry must
+respond and the time must be saved, so a card that corrupts every write costs only one
+pull a day.
 """
 
 import asyncio
@@ -26,10 +26,10 @@ COMMAND = (sys.executable, "-Pm", "node.images.damage")
 FILE = "mended.json"
 FILE_MAX = 64 * 1024  # bytes; each image has a hundred
 FAILURES = 3
-"""In a row, before an image is looked at: most programs that fail are well."""
+"""Consecutive failures before an image is checked; most failures have other causes."""
 DAY = 86400.0
 ASK_AGAIN = 600.0
-"""Seconds until the next look where a registry did not answer."""
+"""Seconds until the next check if the registry did not respond."""
 SHA256 = "sha256:"
 SIGNS = (
     "exec format error",
@@ -42,68 +42,67 @@ SIGNS = (
     "no such file",
     "null bytes",
 )
-"""What programs say, or end with, whose files are short, empty or wrong."""
+"""Errors and exit codes that are typical of truncated or garbled files."""
 
 
-def is_suspicious(words: str) -> bool:
-    """Return whether a program may have failed because of its files.
+def is_suspicious(output: str) -> bool:
+    """Return whether a failure's reason or log suggests corrupt files.
 
-    A new version that fails has to make room for the old one at once, unless it looks
-    like this: reading all of its image takes seconds.
+    Only then is a rollback delayed by the check, which takes seconds.
     """
-    said = words.lower()
-    return any(each in said for each in SIGNS)
+    text = output.lower()
+    return any(each in text for each in SIGNS)
 
 
 class Mending(Struct, kw_only=True):
-    """The images of one device, as far as they may be damaged."""
+    """Checks the images of failing replicas, and removes corrupt ones."""
 
     runtime: Runtime
     fetching: Fetching
     stock: Stock
     folder: Path
     tell: Callable[[str, str, str], None]
-    """Writes an event down: its kind, what it is about, and what happened."""
+    """Records an event: kind, subject, text."""
     clock: Callable[[], float]
-    """Returns the time of day, which never goes back."""
+    """Returns the wall clock time, which must never go back."""
     command: Sequence[str] = COMMAND
-    _next_look: dict[str, float] = field(default_factory=dict)
-    _turn: asyncio.Lock = field(default_factory=asyncio.Lock)
+    _next_check: dict[str, float] = field(default_factory=dict)
+    _lock: asyncio.Lock = field(default_factory=asyncio.Lock)
 
     def is_due(self, image: str, failures: int, now: float) -> bool:
-        """Return whether an image should be looked at, by what failed in a row.
+        """Return whether to check an image after this many consecutive failures.
 
-        ``now`` is of a clock that never jumps.
+        ``now`` is a monotonic time.
         """
-        return failures >= FAILURES and now >= self._next_look.get(image, now)
+        return failures >= FAILURES and now >= self._next_check.get(image, now)
 
     async def mend(self, pull: Pull, now: float) -> bool:
-        """Look at an image; return whether it was damaged and is gone.
+        """Check an image; return whether it was corrupt and has been removed.
 
-        One after the other: two that share a damaged part go together.
+        Checks run one at a time, because images may share a corrupt layer.
         """
-        async with self._turn:
-            return await self._mend(pull, now)
+        async with self._lock:
+            return await self._repair(pull, now)
 
-    async def _mend(self, pull: Pull, now: float) -> bool:
+    async def _repair(self, pull: Pull, now: float) -> bool:
         image = pull.platform.image_id
-        self._next_look[image] = now + DAY
+        self._next_check[image] = now + DAY
         try:
-            damage = await self._look(image)
+            damage = await self._check(image)
             if not damage.file:
                 return False
-            self.tell("damaged", image, f"{damage.file} is not what was fetched")
+            self.tell("damaged", image, f"{damage.file} is corrupt on disk")
             self._check_ours(damage)
-            await self._ask(pull, now)
-            self._note_day(image)
+            await self._check_registry(pull, now)
+            self._record_repair(image)
             await self._remove(damage)
         except (EdgeError, OSError) as error:
             self.tell("failed", image, str(error))
             return False
-        self.tell("image", image, "removed, as it is damaged; it is fetched anew")
+        self.tell("image", image, "removed because it is corrupt; pulling it again")
         return True
 
-    async def _look(self, image: str) -> Damage:
+    async def _check(self, image: str) -> Damage:
         store = str(await self.runtime.store())
         process = await asyncio.create_subprocess_exec(
             *self.command,
@@ -111,19 +110,19 @@ class Mending(Struct, kw_only=True):
             image.removeprefix(SHA256),
             stdout=asyncio.subprocess.PIPE,
         )
-        said, _ = await process.communicate()
-        return msgspec.json.decode(said, type=Damage) if said else Damage()
+        output, _ = await process.communicate()
+        return msgspec.json.decode(output, type=Damage) if output else Damage()
 
     def _check_ours(self, damage: Damage) -> None:
-        """Raise where somebody else brought an image that shares what is damaged."""
+        """Raise if the corrupt layer is in an image that Tutti did not pull."""
         theirs = [e for e in damage.images if SHA256 + e not in self.stock.images]
         if theirs:
             command = f"`podman rmi --force {theirs[0][:12]}`"
-            problem = "cannot fetch it anew: somebody else brought an image that shares"
-            raise StoreError(f"{problem} the damaged part; run {command}")
+            problem = "cannot pull it again: an image that Tutti did not pull shares"
+            raise StoreError(f"{problem} the corrupt layer; run {command}")
 
-    def _note_day(self, image: str) -> None:
-        """Note the day; raise if it was noted less than a day ago."""
+    def _record_repair(self, image: str) -> None:
+        """Save the time of this repair; raise if the last was less than a day ago."""
         path, now = self.folder / FILE, self.clock()
         try:
             content = checksum.read(path, at_most=FILE_MAX) or b"{}"
@@ -132,29 +131,31 @@ class Mending(Struct, kw_only=True):
             known = {}
         recent = {each: at for each, at in known.items() if now < at + DAY}
         if image in recent:
-            problem = "cannot fetch it anew: that was done less than a day ago"
+            problem = (
+                "cannot pull it again: it was already repaired less than a day ago"
+            )
             raise StoreError(f"{problem}; replace the disk of this device")
         checksum.write(path, msgspec.json.encode({**recent, image: now}))
 
-    async def _ask(self, pull: Pull, now: float) -> None:
-        """Raise where the registry would not give it again now."""
+    async def _check_registry(self, pull: Pull, now: float) -> None:
+        """Raise if the registry cannot deliver the image right now."""
         try:
             await self.fetching.ask(pull)
         except EdgeError:
-            self._next_look[pull.platform.image_id] = now + ASK_AGAIN
+            self._next_check[pull.platform.image_id] = now + ASK_AGAIN
             raise
 
     async def _remove(self, damage: Damage) -> None:
-        """Remove what shares the damaged part, with the containers made of it."""
-        images = {SHA256 + each for each in damage.images}
+        """Remove all images with the corrupt layer, and their containers."""
+        images = {SHA256 + container for container in damage.images}
         why = "its image is damaged"
-        for each in (await self.runtime.observe(())).containers:
-            if images.isdisjoint((each.image_id, each.disk_id)):
+        for container in (await self.runtime.observe(())).containers:
+            if images.isdisjoint((container.image_id, container.disk_id)):
                 continue
-            if each.is_running:
-                stop = Stop(slot=each.slot, container=each.id, reason=why)
+            if container.is_running:
+                stop = Stop(slot=container.slot, container=container.id, reason=why)
                 await self.runtime.perform(stop)
-            remove = Remove(slot=each.slot, container=each.id, reason=why)
+            remove = Remove(slot=container.slot, container=container.id, reason=why)
             await self.runtime.perform(remove)
         for image in sorted(images):
             await self.runtime.discard(image, self.stock.images.get(image, ()))

@@ -1,13 +1,13 @@
-"""Decides which images this device may remove: its own, that nothing needs any more.
+"""The retention policy of image garbage collection: which image may go, and when.
 
-- Its own are those this daemon fetched (`node.images.collection`). Whatever anybody
-  else brought here, tags or runs is never touched; Podman has the last word on that.
-- Needed is what runs, what may have to, the newest revision of what is here, and what
-  any container on the device was made from.
-- So is a way back: the fallback of a newest revision that has not proved itself in all
-  its slots here. Afterwards it is kept for a day, for a rollout fails elsewhere, too.
-- What is not needed goes an hour later, one at a time, when nothing else is to do;
-  after a minute when the disk is nearly full. The time counts anew after each start.
+- Only images that this daemon pulled are removed (`node.images.garbage_collection`).
+  Images that others pulled, tagged or run are never touched, and Podman enforces that.
+- Images are needed by running and standby replicas, by the newest revision of each
+  deployment here, and by any container on the device.
+- A rollback target is needed until the newest revision has passed its bake time in all
+  local slots. It is then kept for a day, as the rollout may still fail elsewhere.
+- Unneeded images are removed after an hour, one at a time, while the device is idle;
+  after a minute if the disk is nearly full. The timers restart with the daemon.
 """
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
@@ -23,57 +23,58 @@ from node.device import disk_space
 from node.device.disk_space import Room
 
 UNUSED_FOR = 3600.0
-"""Seconds after its last need that an image goes: a slot that moves to a neighbour
-often comes back within that."""
+"""Seconds that an unneeded image is kept; a moved slot often returns within that."""
 SPARE_FOR = 24 * 3600.0
-"""Seconds after its revision proved itself here that the way back goes."""
+"""Seconds that a rollback target's image is kept after the bake time has passed."""
 HURRIED_FOR = 60.0
-"""… either of them when the disk is nearly full: after a start it takes a moment until
-neighbours are heard, and with them what may have to run here."""
+"""Replaces both when the disk is nearly full.
+
+It is not zero, because standby replicas are known only a while after startup.
+"""
 NEARLY_FULL = disk_space.DISK_RESERVE + disk_space.UNPACKED * disk_space.UNKNOWN_IMAGE
-"""Bytes of disk free below which a common image could not be fetched safely."""
+"""Free bytes below which a typical image could not be pulled safely."""
 TAG_MAX = 128  # characters, by the distribution specification
 SHOWN = 12  # characters of a digest, as in all of Podman's lists
 
 
 class Need(Struct, frozen=True, kw_only=True):
-    """Image IDs that must stay, and those that may yet come in useful."""
+    """The image IDs that must stay, and those kept in case of a rollback."""
 
     needed: frozenset[str] = frozenset()
     spare: frozenset[str] = frozenset()
     disk: int = 0
-    """Bytes that an image takes for which there was no room."""
+    """Bytes needed by the largest pull that did not fit."""
 
 
 class Held(Struct, frozen=True, kw_only=True):
-    """What this device holds and what of it has proved itself."""
+    """The device's replicas, revisions and bake time results."""
 
     replicas: Collection[Replica] = ()
-    """What runs here and what may have to."""
+    """The running and standby replicas."""
     places: Collection[ReplicaPlace] = ()
-    """Slots of this device; a slot may be there twice, with what ran in it before."""
+    """This device's slots; a slot may also appear with its previous revision."""
     deployments: Mapping[str, Deployment]
-    """The newest of each."""
+    """The newest revision of each deployment."""
     revisions: Mapping[tuple[str, int], Deployment]
-    """By name and version, those that are on disk."""
+    """The stored revisions, by name and revision number."""
     proved: Mapping[str, int]
-    """Slot → the version that proved itself in it last."""
+    """Slot → the last revision that passed its bake time."""
     id_of: Callable[[str], str] = str
-    """Returns the ID of an image, by what was signed for one."""
+    """Maps a signed image ID or manifest digest to the image ID."""
 
 
 class Ripe(Struct, frozen=True, kw_only=True):
-    """An image that may go now, "" for none; ``idle`` is for the next call."""
+    """The image to remove now ("" for none); pass ``idle`` to the next call."""
 
     image: str = ""
     reason: str = ""
     idle: Mapping[str, float]
-    """Image ID → since when nothing needs it."""
+    """Image ID → since when it has been unneeded."""
     wake_at: float | None = None
 
 
 def of(replicas: Iterable[Replica], architecture: str) -> set[str]:
-    """Return the IDs of all images of replicas."""
+    """Return the IDs of all images that the replicas use."""
     return {
         image
         for each in replicas
@@ -81,56 +82,59 @@ def of(replicas: Iterable[Replica], architecture: str) -> set[str]:
     }
 
 
-def need(held: Held, architecture: str, used: Iterable[str] = ()) -> Need:
-    """Return what must stay; ``used`` are the images of all containers that are."""
-    here = {each.deployment for each in held.places}
-    newest = [held.deployments[name] for name in here if name in held.deployments]
+def need(inputs: Held, architecture: str, used: Iterable[str] = ()) -> Need:
+    """Return the images to keep; ``used`` are those of all existing containers."""
+    deployed = {each.deployment for each in inputs.places}
+    newest = [
+        inputs.deployments[name] for name in deployed if name in inputs.deployments
+    ]
     revisions = [
-        held.revisions.get((each.deployment, each.version)) for each in held.places
+        inputs.revisions.get((each.deployment, each.version)) for each in inputs.places
     ]
     needed = {
         *used,
-        *of(held.replicas, architecture),
+        *of(inputs.replicas, architecture),
         *map(
-            held.id_of,
+            inputs.id_of,
             _images((*newest, *(each for each in revisions if each)), architecture),
         ),
     }
     spare: set[str] = set()
     for each in newest:
-        back = held.revisions.get((each.name, each.fallback))
-        if back is not None:
-            kept = spare if _is_proved(each, held) else needed
-            kept |= set(map(held.id_of, _images((back,), architecture)))
+        rollback = inputs.revisions.get((each.name, each.fallback))
+        if rollback is not None:
+            target = spare if _has_baked(each, inputs) else needed
+            target |= set(map(inputs.id_of, _images((rollback,), architecture)))
     return Need(needed=frozenset(needed), spare=frozenset(spare - needed))
 
 
-def awaited(need: Need, used: Collection[str], room: Room) -> frozenset[str]:
-    """Return the images of which a part may stay here until the rest comes.
+def awaited(retained: Need, used: Collection[str], space: Room) -> frozenset[str]:
+    """Return the images whose partial downloads may be kept.
 
-    ``used`` are the images of all containers: those came whole.
+    ``used`` are the images of existing containers, which are already complete.
     """
-    if _is_full(need, room):
+    if _is_full(retained, space):
         return frozenset()
-    return (need.needed | need.spare).difference(used)
+    return (retained.needed | retained.spare).difference(used)
 
 
 def ripe(
-    stock: Iterable[str],
-    need: Need,
+    pulled: Iterable[str],
+    retained: Need,
     idle: Mapping[str, float],
-    room: Room,
+    space: Room,
     now: float,
 ) -> Ripe:
-    """Return the image of ours that may go now, the longest idle one first.
+    """Return the pulled image that has been due for removal the longest.
 
-    ``idle`` is what the last call returned, ``now`` of a clock that never jumps.
+    ``idle`` comes from the previous call, and ``now`` is a monotonic time.
     """
-    since = {each: idle.get(each, now) for each in stock if each not in need.needed}
-    is_full = _is_full(need, room)
+    since = {
+        each: idle.get(each, now) for each in pulled if each not in retained.needed
+    }
+    is_full = _is_full(retained, space)
     due = sorted(
-        (at + _kept_for(each, need, is_full=is_full), each)
-        for each, at in since.items()
+        (at + _ttl(each, retained, is_full=is_full), each) for each, at in since.items()
     )
     if not due:
         return Ripe(idle=since)
@@ -144,20 +148,20 @@ def ripe(
     return Ripe(image=image, reason=reason, idle=since)
 
 
-def _is_full(need: Need, room: Room) -> bool:
-    return room.disk_free < max(NEARLY_FULL, disk_space.DISK_RESERVE + need.disk)
+def _is_full(retained: Need, space: Room) -> bool:
+    return space.disk_free < max(NEARLY_FULL, disk_space.DISK_RESERVE + retained.disk)
 
 
-def _kept_for(image: str, need: Need, *, is_full: bool) -> float:
+def _ttl(image: str, retained: Need, *, is_full: bool) -> float:
     if is_full:
         return HURRIED_FOR
-    return SPARE_FOR if image in need.spare else UNUSED_FOR
+    return SPARE_FOR if image in retained.spare else UNUSED_FOR
 
 
-def _is_proved(newest: Deployment, held: Held) -> bool:
-    """Return whether the newest revision proved itself in all its slots here."""
-    slots = {e.slot for e in held.places if e.deployment == newest.name}
-    return all(held.proved.get(slot) == newest.version for slot in slots)
+def _has_baked(newest: Deployment, inputs: Held) -> bool:
+    """Return whether the newest revision passed its bake time in all local slots."""
+    slots = {e.slot for e in inputs.places if e.deployment == newest.name}
+    return all(inputs.proved.get(slot) == newest.version for slot in slots)
 
 
 def _images(deployments: Iterable[Deployment], architecture: str) -> Iterator[str]:

@@ -1,7 +1,7 @@
-"""Reads Podman's folder of images (containers/storage): what is here, and of what.
+"""Reads the image and layer lists from Podman's storage folder (containers/storage).
 
-Podman's API tells of no layer, and versions of an image share most of them. What cannot
-be read is taken for missing.
+Podman's API does not list layers, which versions of an image mostly share. Anything
+unreadable counts as missing.
 """
 
 from collections.abc import Iterator, Mapping
@@ -11,37 +11,37 @@ import msgspec
 
 
 class Stored(msgspec.Struct, frozen=True, rename="kebab"):
-    """What we read of an image or a layer."""
+    """The fields that we read of an image or layer in Podman's storage."""
 
     id: str
     parent: str = ""
-    """Of a layer: the one below."""
+    """For a layer: the one below it."""
     layer: str = ""
-    """Of an image: its uppermost one."""
+    """For an image: its top layer."""
     compressed_diff_digest: str = ""
     diff_digest: str = ""
 
 
 def layers(store: Path) -> Mapping[str, Stored]:
-    """Return all layers that are here, by their ID."""
+    """Return all stored layers, by ID."""
     return _read(store, "*-layers/layers.json")
 
 
 def images(store: Path) -> Mapping[str, Stored]:
-    """Return all images that are here, by their ID without ``sha256:``."""
+    """Return all stored images, by ID without ``sha256:``."""
     return _read(store, "*-images/images.json")
 
 
 def digests(store: Path) -> frozenset[str]:
-    """Return the digests of all layers that are here, compressed and not."""
-    found: set[str] = set()
+    """Return the compressed and uncompressed digests of all stored layers."""
+    result: set[str] = set()
     for each in layers(store).values():
-        found |= {each.compressed_diff_digest, each.diff_digest}
-    return frozenset(found - {""})
+        result |= {each.compressed_diff_digest, each.diff_digest}
+    return frozenset(result - {""})
 
 
 def chain(image: Stored, layers: Mapping[str, Stored]) -> Iterator[str]:
-    """Yield the layers of an image, from the uppermost one down."""
+    """Yield the IDs of an image's layers, from the top down."""
     at, left = image.layer, len(layers)
     while at and left:
         yield at
@@ -49,11 +49,11 @@ def chain(image: Stored, layers: Mapping[str, Stored]) -> Iterator[str]:
 
 
 def _read(store: Path, pattern: str) -> Mapping[str, Stored]:
-    found: dict[str, Stored] = {}
+    entries: dict[str, Stored] = {}
     for file in store.glob(pattern):
         try:
             listed = msgspec.json.decode(file.read_bytes(), type=list[Stored])
         except (OSError, msgspec.MsgspecError, UnicodeError):
             continue
-        found |= {each.id: each for each in listed}
-    return found
+        entries |= {each.id: each for each in listed}
+    return entries

@@ -1,7 +1,7 @@
-"""Whether Podman wants signatures for a registry (containers-policy.json(5)).
+"""Reads Podman's image signature policy (containers-policy.json(5)).
 
-It looks them up by the name an image is read by. So what comes through our relay could
-slip past a rule: where there is one, Podman goes to the registry alone.
+Podman selects rules by the name that an image is pulled under, so a pull through the
+registry proxy could bypass one. If a rule applies, Podman pulls directly instead.
 """
 
 from collections.abc import Iterable, Mapping
@@ -16,7 +16,7 @@ FILES = (
     Path.home() / ".config/containers/policy.json",
     Path("/etc/containers/policy.json"),
 )
-"""The first of them counts."""
+"""The first one that exists is used."""
 OPEN = "insecureAcceptAnything"
 
 
@@ -28,13 +28,13 @@ Rules = tuple[_Rule, ...]
 
 
 class Policy(msgspec.Struct, frozen=True):
-    """What has to be so before Podman takes an image."""
+    """Podman's signature requirements for images."""
 
     default: Rules = (_Rule(OPEN),)
     transports: Mapping[str, Mapping[str, Rules]] = {}
 
     def is_open(self, reference: str) -> bool:
-        """Return whether an image is taken from there, and from our relay, as it is."""
+        """Return whether neither the registry nor the proxy requires a signature."""
         return all(
             each.type == OPEN
             for name in (reference, HOST)
@@ -48,7 +48,7 @@ class Policy(msgspec.Struct, frozen=True):
 
 
 def read(files: Iterable[Path] = FILES) -> Policy:
-    """Return what this device's own set-up says; a damaged one is Podman's to name."""
+    """Load the device's policy; a damaged file is left for Podman to report."""
     for file in files:
         try:
             return msgspec.json.decode(file.read_bytes(), type=Policy)

@@ -1,7 +1,7 @@
-"""Decides by which road an image comes: through our relay, or by Podman alone.
+"""Decides whether an image is pulled through the registry proxy or directly.
 
-What the device's own set-up says goes on to count (containers-registries.conf(5)): a
-mirror, a block or another place is Podman's business, and so is who signs images.
+The device's own containers-registries.conf(5) still applies: a registry that has a
+mirror, is blocked or is relocated there is left to Podman.
 """
 
 from collections.abc import Mapping
@@ -13,7 +13,7 @@ from edge.registry.access import ANYBODY, Access
 
 
 class Setting(msgspec.Struct, frozen=True, rename="pascal"):
-    """What a device's own ``registries.conf`` says of a registry, as Podman read it."""
+    """One registry's entry in ``registries.conf``, as Podman reports it."""
 
     prefix: str = ""
     location: str = ""
@@ -23,7 +23,7 @@ class Setting(msgspec.Struct, frozen=True, rename="pascal"):
 
     @property
     def is_special(self) -> bool:
-        """Return whether only Podman knows where this leads."""
+        """Return whether the registry is blocked, relocated or mirrored."""
         is_elsewhere = self.location not in {"", self.prefix}
         return self.blocked or is_elsewhere or bool(self.mirrors)
 
@@ -31,10 +31,10 @@ class Setting(msgspec.Struct, frozen=True, rename="pascal"):
 def choose(
     reference: str, settings: Mapping[str, object], access: Access | None
 ) -> Access | None:
-    """Return how the relay enters an image's registry, None when Podman goes alone.
+    """Return the proxy's access to a registry, or None if Podman must pull directly.
 
-    ``access`` is what an operator said of the registry: it comes first. ``settings``
-    are Podman's words: its answer has others beside them, such as "search".
+    ``access`` comes from the operator and takes precedence. ``settings`` is Podman's
+    registry configuration, which also has other keys such as "search".
     """
     if access is not None:
         return access
@@ -55,7 +55,7 @@ def _find(reference: str, settings: Mapping[str, object]) -> Setting | None:
 
 
 def fits(reference: str, prefix: str) -> bool:
-    """Return whether an image is among those that a prefix speaks of, as for Podman."""
+    """Return whether an image reference matches a prefix, by Podman's rules."""
     if prefix.startswith("*."):
         return reference.partition("/")[0].endswith(prefix[1:])
     return f"{reference}/".startswith(f"{prefix}/")

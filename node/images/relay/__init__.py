@@ -1,1 +1,1 @@
-"""Open this to change how a registry is read while its line breaks."""
+"""A local registry proxy that resumes image pulls over unreliable connections."""

@@ -1,8 +1,7 @@
-"""What an image consists of, and what disk it takes until it is unpacked.
+"""Parses image manifests, and estimates the disk space that a pull needs.
 
-Podman keeps every fetched layer until the last one is unpacked. What a layer takes
-unpacked is at the end of a gzip file (RFC 1952, ISIZE); where nobody looked, a common
-share is assumed.
+Podman keeps every downloaded layer until the last one is unpacked. A layer's unpacked
+size is in its gzip footer (RFC 1952, ISIZE); without that, a typical ratio is used.
 """
 
 import hashlib
@@ -13,33 +12,32 @@ import msgspec
 from edge.errors import WireError
 
 TEXT = 8
-"""Times its compressed size that a layer takes unpacked if it is of the kind that
-shrinks most."""
+"""Unpacked size per compressed byte, for the most compressible layers."""
 COMMON = 2
-"""… that a common one takes; `node.device.disk_space` counts the packed one as well."""
-FOOTER = 4  # bytes: the size modulo 2**32
-OVERHEAD = 0.99  # of its compressed size: what cannot be compressed grows a little
+"""The same for a typical layer; `node.device.disk_space` adds the download too."""
+FOOTER = 4  # the unpacked size modulo 2**32
+OVERHEAD = 0.99  # incompressible data grows slightly when compressed
 
 
 class Layer(msgspec.Struct, frozen=True):
-    """A part of an image, compressed."""
+    """A compressed layer or config blob in an image manifest."""
 
     digest: str
     size: int
 
 
 class Manifest(msgspec.Struct, frozen=True):
-    """What we read of the manifest of one architecture."""
+    """The fields that we read of one architecture's image manifest."""
 
     config: Layer
     layers: tuple[Layer, ...] = ()
 
 
 def read(body: bytes, digest: str) -> Manifest:
-    """Return a manifest that is what was signed; raise `WireError` for any other."""
-    found = f"sha256:{hashlib.sha256(body).hexdigest()}"
-    if found != digest:
-        problem = f"cannot use the registry's answer: {found} came instead of {digest}"
+    """Parse a manifest; raise `WireError` unless it has the signed digest."""
+    actual = f"sha256:{hashlib.sha256(body).hexdigest()}"
+    if actual != digest:
+        problem = f"cannot use the registry's answer: got {actual} instead of {digest}"
         raise WireError(problem)
     try:
         return msgspec.json.decode(body, type=Manifest)
@@ -48,24 +46,24 @@ def read(body: bytes, digest: str) -> Manifest:
 
 
 def footer(tail: bytes, size: int) -> int:
-    """Return what a layer of ``size`` bytes takes unpacked, by its last four bytes.
+    """Return a layer's unpacked size, given its last four bytes and its ``size``.
 
-    They speak of its last part only, and of no more than 4 GiB: then they cannot be
-    true, and a common share is taken.
+    The footer covers only the last gzip member and wraps at 4 GiB. If its value is
+    implausible, a typical ratio is used.
     """
-    said = int.from_bytes(tail, "little") if len(tail) == FOOTER else 0
-    return said if said >= OVERHEAD * size else _common(size)
+    stated = int.from_bytes(tail, "little") if len(tail) == FOOTER else 0
+    return stated if stated >= OVERHEAD * size else _common(size)
 
 
 def needed(layers: Iterable[Layer], unpacked: Mapping[str, int]) -> int:
-    """Return the bytes of disk that layers take until all of them are unpacked."""
+    """Return the peak disk use in bytes of downloading and unpacking layers."""
     return sum(
         each.size + unpacked.get(each.digest, _common(each.size)) for each in layers
     )
 
 
 def needed_at_most(layers: Iterable[Layer]) -> int:
-    """Return what they take if they are of the kind that grows most."""
+    """Return the peak disk use if all layers are highly compressed."""
     return sum((1 + TEXT) * each.size for each in layers)
 
 

@@ -1,4 +1,4 @@
-"""What the daemon and its relay tell each other: a line of JSON each."""
+"""The messages between the daemon and its registry proxy, one JSON line each."""
 
 import msgspec
 
@@ -9,57 +9,56 @@ UNAUTHORISED = 401
 
 
 class Fetch(msgspec.Struct, frozen=True, kw_only=True, tag="fetch"):
-    """Offer an image to Podman."""
+    """Asks the proxy to serve an image to Podman."""
 
     id: str
-    """The path of the image at the relay, with a random part: who knows it may read."""
+    """The image's path at the proxy; its random part acts as an access token."""
     registry: str
-    """As images name it."""
+    """The registry's host, as in image references."""
     repository: str
     manifest: str
     access: Access = ANYBODY
     store: str = ""
-    """Podman's folder: it has the layers that need not come, and its disk fills."""
+    """Podman's storage folder, checked for existing layers and for free space."""
     reserve: int = 0
-    """Bytes that stay free on that disk."""
+    """Bytes to keep free on that disk."""
     partial: str = ""
-    """The folder where slow layers are kept as they come, "" for none."""
+    """The folder for partial downloads of slow layers; "" to keep none."""
     is_confined: bool = False
     """Whether only scoped operators without ``--host`` deployed the image."""
 
 
 class Close(msgspec.Struct, frozen=True, kw_only=True, tag="close"):
-    """Offer an image no longer."""
+    """Asks the proxy to stop serving an image."""
 
     id: str
 
 
 class Offer(msgspec.Struct, frozen=True, kw_only=True, tag="offer"):
-    """An image that Podman may read now."""
+    """Reports that Podman can now pull the image from the proxy."""
 
     id: str
     source: str
-    """The name that Podman may read it by, without a digest."""
+    """The reference to pull, without a digest."""
     needed: int
-    """Bytes of disk that it takes until it is here, unpacked."""
+    """Bytes of disk needed to download and unpack it."""
     image_id: str = ""
-    """What its manifest names."""
+    """The image ID from its manifest."""
 
 
 class Trouble(msgspec.Struct, frozen=True, kw_only=True, tag="trouble"):
-    """Why an image does not come now."""
+    """Reports why an image cannot be pulled now."""
 
     id: str
     problem: str
     retry_after: float = 0.0
-    """Seconds, where the registry asked for them."""
+    """The delay in seconds that the registry requested, if any."""
     is_locked_out: bool = False
-    """Whether we did not get in: Podman may know an account, an authority or a way that
-    nobody told us."""
+    """Whether access failed; Podman may have a login, CA or route that we lack."""
 
 
 class Reached(msgspec.Struct, frozen=True, kw_only=True, tag="step"):
-    """How far a slow pull is."""
+    """Reports the progress of a slow pull."""
 
     id: str
     words: str
@@ -71,24 +70,24 @@ Heard = Answered | Reached
 
 
 def write(message: Told | Heard) -> bytes:
-    """Return a message as a line."""
+    """Encode a message as one line."""
     return msgspec.json.encode(message) + b"\n"
 
 
 def told(line: bytes) -> Told:
-    """Return what the daemon says."""
+    """Decode a line from the daemon."""
     message: Told = msgspec.json.decode(line, type=Told)
     return message
 
 
 def heard(line: bytes) -> Heard:
-    """Return what the relay says."""
+    """Decode a line from the proxy."""
     message: Heard = msgspec.json.decode(line, type=Heard)
     return message
 
 
-def trouble(ident: str, error: EdgeError, advice: str = "") -> Trouble:
-    """Return what the daemon should know of an error."""
+def trouble(request_id: str, error: EdgeError, advice: str = "") -> Trouble:
+    """Convert an exception to the message that reports it to the daemon."""
     problem, retry_after, is_locked_out = f"{error}{advice}", 0.0, True
     match error:
         case RequestError():
@@ -98,7 +97,7 @@ def trouble(ident: str, error: EdgeError, advice: str = "") -> Trouble:
         case TemporaryError():
             retry_after, is_locked_out = error.retry_after, False
     return Trouble(
-        id=ident,
+        id=request_id,
         problem=problem,
         retry_after=retry_after,
         is_locked_out=is_locked_out,

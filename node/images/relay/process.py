@@ -1,4 +1,4 @@
-"""The daemon's end of its relay: started with the first pull, ended after the last."""
+"""Starts the registry proxy for the first pull, and stops it after the last."""
 
 import asyncio
 import sys
@@ -13,49 +13,49 @@ INPUT, OUTPUT = 0, 1
 
 
 class RelayProcess:
-    """One process for all that is being fetched, none when nothing is."""
+    """One proxy subprocess shared by all pulls; it runs only while there are any."""
 
     def __init__(
         self, on_step: Callable[[], None], command: Sequence[str] = COMMAND
     ) -> None:
-        """Start nothing yet; ``on_step`` is called when a slow pull got further."""
+        """``on_step`` is called whenever a slow pull reports progress."""
         self._on_step = on_step
         self._command = command
         self._starting = asyncio.Lock()
-        self._run: _Run | None = None
+        self._run: _Subprocess | None = None
         self._open: set[str] = set()
 
-    async def offer(self, order: Fetch) -> Answered:
-        """Have an image offered to Podman until `close`; return how that went."""
-        self._open.add(order.id)
+    async def offer(self, request: Fetch) -> Answered:
+        """Ask the proxy to serve an image until `close`, and return its reply."""
+        self._open.add(request.id)
         async with self._starting:
             if self._run is None or self._run.over.is_set():
                 self._run = await _start(self._on_step, self._command)
-        return await self._run.ask(order)
+        return await self._run.ask(request)
 
-    def trouble(self, ident: str) -> Trouble | None:
-        """Return what went wrong since an image was offered."""
-        return self._run.troubles.get(ident) if self._run else None
+    def trouble(self, request_id: str) -> Trouble | None:
+        """Return the first error that the proxy reported for a request, if any."""
+        return self._run.troubles.get(request_id) if self._run else None
 
-    def step(self, ident: str) -> str:
-        """Return how far a slow pull is, "" for any other."""
-        return self._run.steps.get(ident, "") if self._run else ""
+    def step(self, request_id: str) -> str:
+        """Return a slow pull's progress message, or ""."""
+        return self._run.steps.get(request_id, "") if self._run else ""
 
-    async def close(self, ident: str) -> None:
-        """Offer an image no longer; the process ends with the last one."""
-        self._open.discard(ident)
+    async def close(self, request_id: str) -> None:
+        """Stop serving an image; the process exits after the last one."""
+        self._open.discard(request_id)
         run = self._run
         if run is None or run.over.is_set():
             return
-        run.forget(ident)
+        run.forget(request_id)
         if not self._open:
             self._run = None
             run.end()
             await run.over.wait()
 
 
-class _Run(asyncio.SubprocessProtocol):
-    """One life of the process."""
+class _Subprocess(asyncio.SubprocessProtocol):
+    """The pipes and state of one proxy process."""
 
     def __init__(self, on_step: Callable[[], None]) -> None:
         self._on_step = on_step
@@ -78,48 +78,48 @@ class _Run(asyncio.SubprocessProtocol):
                 self.steps[message.id] = message.words
                 self._on_step()
             else:
-                self._hear(message)
+                self._on_reply(message)
 
     def process_exited(self) -> None:
         self.over.set()
         assert self._transport is not None  # noqa: S101 - it was made before
         code = self._transport.get_returncode()
         self._transport.close()
-        problem = f"cannot fetch images: the relay on this device ended ({code})"
-        for ident in self._open:
-            self._hear(Trouble(id=ident, problem=problem))
+        problem = f"cannot pull images: the local registry proxy exited ({code})"
+        for request_id in self._open:
+            self._on_reply(Trouble(id=request_id, problem=problem))
 
-    async def ask(self, order: Fetch) -> Answered:
-        """Return what becomes of an order."""
+    async def ask(self, request: Fetch) -> Answered:
+        """Send a request and return the proxy's reply."""
         loop = asyncio.get_running_loop()
         answer: asyncio.Future[Answered] = loop.create_future()
-        self._waiting[order.id] = answer
-        self._open.add(order.id)
-        self._tell(order)
+        self._waiting[request.id] = answer
+        self._open.add(request.id)
+        self._send(request)
         try:
             return await answer
         finally:
-            self._waiting.pop(order.id, None)
+            self._waiting.pop(request.id, None)
 
-    def forget(self, ident: str) -> None:
-        """Have an order closed."""
-        self._open.discard(ident)
-        self.troubles.pop(ident, None)
-        self.steps.pop(ident, None)
-        self._tell(Close(id=ident))
+    def forget(self, request_id: str) -> None:
+        """Close a request."""
+        self._open.discard(request_id)
+        self.troubles.pop(request_id, None)
+        self.steps.pop(request_id, None)
+        self._send(Close(id=request_id))
 
-    def _tell(self, message: Fetch | Close) -> None:
+    def _send(self, message: Fetch | Close) -> None:
         self._input().write(messages.write(message))
 
     def end(self) -> None:
-        """Let the process end by itself."""
+        """Close the process's input, which makes it exit."""
         self._input().close()
 
     def _input(self) -> asyncio.WriteTransport:
         assert self._transport is not None  # noqa: S101 - it was made before
         return cast(asyncio.WriteTransport, self._transport.get_pipe_transport(INPUT))
 
-    def _hear(self, message: Answered) -> None:
+    def _on_reply(self, message: Answered) -> None:
         if isinstance(message, Trouble):
             self.troubles.setdefault(message.id, message)
         waiting = self._waiting.get(message.id)
@@ -127,7 +127,9 @@ class _Run(asyncio.SubprocessProtocol):
             waiting.set_result(message)
 
 
-async def _start(on_step: Callable[[], None], command: Sequence[str]) -> _Run:
+async def _start(on_step: Callable[[], None], command: Sequence[str]) -> _Subprocess:
     loop = asyncio.get_running_loop()
-    _, run = await loop.subprocess_exec(lambda: _Run(on_step), *command, stderr=None)
+    _, run = await loop.subprocess_exec(
+        lambda: _Subprocess(on_step), *command, stderr=None
+    )
     return run

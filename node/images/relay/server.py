@@ -1,9 +1,8 @@
-"""A small registry on this device, in a process of its own: Podman reads from it.
+"""The registry proxy: a subprocess that serves images to Podman on loopback.
 
-It asks the real one with the fleet's login, authority and proxy, and goes on when a
-line breaks. It listens on the loopback alone, and an image is below a random path. The
-daemon starts it with the first pull and closes its standard input after the last:
-memory on devices is short.
+It contacts the real registry with the fleet's login, CA and HTTP proxy, and resumes
+interrupted downloads. Each image is served below a random path. To save memory, the
+daemon starts it for the first pull and closes its standard input after the last.
 """
 
 import os
@@ -25,69 +24,74 @@ from node.images.relay.source import Source
 
 TLS_BEGINS = b"\x16"
 OK, PARTIAL, NOT_FOUND = 200, 206, 404
-PARTS = 6  # of the paths that mean something: /v2/FOLDER/RANDOM/KIND/DIGEST
+PARTS = 6  # /v2/NAMESPACE/RANDOM/KIND/DIGEST
 HOST = "127.0.0.1"
 
 
 class RelayServer(ThreadingHTTPServer):
-    """What is offered to Podman at this moment."""
+    """The HTTP server, and the images that it currently serves."""
 
     daemon_threads = True
 
     def __init__(self) -> None:
-        """Listen where only this device reaches."""
-        super().__init__((HOST, 0), _Question)
+        """Listen on a free loopback port."""
+        super().__init__((HOST, 0), _Handler)
         self.sources: dict[str, Source] = {}
-        self._saying = Lock()
+        self._output_lock = Lock()
 
     def obey(self, line: bytes) -> None:
-        """Do what the daemon says."""
-        told = messages.told(line)
-        if isinstance(told, Close):
-            if source := self.sources.pop(told.id, None):
+        """Handle one request from the daemon."""
+        request = messages.told(line)
+        if isinstance(request, Close):
+            if source := self.sources.pop(request.id, None):
                 source.close()
         else:
-            Thread(target=self._open, args=(told,), daemon=True).start()
+            Thread(target=self._open, args=(request,), daemon=True).start()
 
     def say(self, message: Heard) -> None:
-        """Tell the daemon."""
-        with self._saying, suppress(BrokenPipeError):  # it is gone, and so are we
+        """Send a message to the daemon."""
+        with (
+            self._output_lock,
+            suppress(BrokenPipeError),
+        ):  # the daemon is gone, so we exit soon
             sys.stdout.buffer.write(messages.write(message))
             sys.stdout.buffer.flush()
 
-    def _open(self, order: Fetch) -> None:
+    def _open(self, request: Fetch) -> None:
         source = Source(
-            order,
-            lambda place: Client(
-                place.registry,
-                place.access,
-                check_peer=RedirectGuard().check if order.is_confined else None,
+            request,
+            lambda origin: Client(
+                origin.registry,
+                origin.access,
+                check_peer=RedirectGuard().check if request.is_confined else None,
             ),
             time.monotonic,
             time.sleep,
-            lambda words: self.say(Reached(id=order.id, words=words)),
+            lambda text: self.say(Reached(id=request.id, words=text)),
         )
         try:
             needed = source.open()
         except EdgeError as error:
             source.close()
-            self.say(messages.trouble(order.id, error, _advice(order, error)))
+            self.say(messages.trouble(request.id, error, _advice(request, error)))
             return
-        self.sources[order.id] = source
-        name = f"{HOST}:{self.server_port}/{order.id}"
-        offer = Offer(id=order.id, source=name, needed=needed, image_id=source.image_id)
+        self.sources[request.id] = source
+        name = f"{HOST}:{self.server_port}/{request.id}"
+        offer = Offer(
+            id=request.id, source=name, needed=needed, image_id=source.image_id
+        )
         self.say(offer)
 
 
-class _Question(BaseHTTPRequestHandler):
-    """What Podman asks, as the distribution specification has it."""
+class _Handler(BaseHTTPRequestHandler):
+    """Handles Podman's requests, following the OCI distribution specification."""
 
     server: RelayServer
     protocol_version = "HTTP/1.1"
     disable_nagle_algorithm = True  # head and body go out in two writes
 
     def handle(self) -> None:
-        """Answer, unless TLS is tried first: nobody would answer to that for long."""
+        """Serve a connection; close it at once if Podman tries TLS first."""
         with suppress(OSError):  # Podman has what it wanted, or gave up
             if self.connection.recv(1, socket.MSG_PEEK) != TLS_BEGINS:
                 super().handle()
@@ -108,7 +112,7 @@ class _Question(BaseHTTPRequestHandler):
     do_HEAD = do_GET  # noqa: N815 - the library's name
 
     def log_message(self, *_: object) -> None:
-        """Say nothing: the daemon tells what matters."""
+        """Log nothing; the daemon reports what matters."""
 
     def _answer(self, body: bytes, kind: str) -> None:
         self._begin(OK, len(body), kind)
@@ -127,10 +131,10 @@ class _Question(BaseHTTPRequestHandler):
         try:
             for part in source.read(digest, at):
                 self.wfile.write(part)
-                if words := source.progress.add(len(part), time.monotonic()):
-                    self.server.say(Reached(id=source.order.id, words=words))
+                if text := source.progress.add(len(part), time.monotonic()):
+                    self.server.say(Reached(id=source.order.id, words=text))
                 if source.order.id not in self.server.sources:
-                    return  # nobody needs it any more
+                    return  # the pull was cancelled
         except EdgeError as error:
             self.server.sources.pop(source.order.id, None)
             self.server.say(messages.trouble(source.order.id, error))
@@ -147,28 +151,28 @@ class _Question(BaseHTTPRequestHandler):
         self.end_headers()
 
     def _offset(self) -> int:
-        """Return where Podman wants to go on; newer ones do when we break off."""
-        asked = self.headers.get("Range", "").removeprefix("bytes=").removesuffix("-")
-        return int(asked) if asked.isdecimal() else 0
+        """Return the start of the Range header, which newer Podman sends to resume."""
+        start = self.headers.get("Range", "").removeprefix("bytes=").removesuffix("-")
+        return int(start) if start.isdecimal() else 0
 
 
-def _advice(order: Fetch, error: EdgeError) -> str:
-    """Return what an operator may type where a registry's TLS is not the usual one."""
-    command = refusals.command(order.registry).removesuffix("`")
+def _advice(request: Fetch, error: EdgeError) -> str:
+    """Return a hint with the command that fixes a registry's TLS error."""
+    command = refusals.command(request.registry).removesuffix("`")
     if isinstance(error, TrustError):
-        return f"; if it has an authority of its own, run {command} --ca FILE`"
+        return f"; if it uses a private CA, run {command} --ca FILE`"
     if isinstance(error.__cause__, ssl.SSLError):
-        return f"; if it has no TLS, and may do without, run {command} --plain-http`"
+        return f"; if plain HTTP is acceptable for it, run {command} --plain-http`"
     return ""
 
 
 def main() -> None:
     """Serve until the daemon closes our input."""
-    relay = RelayServer()
-    Thread(target=relay.serve_forever, daemon=True).start()
+    server = RelayServer()
+    Thread(target=server.serve_forever, daemon=True).start()
     for line in sys.stdin.buffer:
-        relay.obey(line)
-    os._exit(0)  # threads may be inside of OpenSSL, which ends badly with them
+        server.obey(line)
+    os._exit(0)  # a normal exit can crash while threads are inside OpenSSL
 
 
 if __name__ == "__main__":

@@ -1,7 +1,7 @@
-"""One image as Podman reads it, from a registry whose line may break at any byte.
+"""Downloads one image from a registry, resuming after broken connections.
 
-Podman begins a layer anew whenever it breaks off, so a long layer would never come over
-a line that breaks. Here reading goes on where it stopped, and Podman does not notice.
+Podman restarts a layer whenever its download breaks, so a large layer might never
+complete. Here the download resumes at the same byte, and Podman does not notice.
 """
 
 import hashlib
@@ -29,107 +29,108 @@ from node.images.relay.partial import PIECE, Partial
 
 CHUNK = 64 * 1024
 WORTH_A_WORD = 15.0
-"""Seconds of a pause that people are told of: shorter ones are nothing unusual."""
+"""Retry pauses of at least this many seconds are shown to users."""
 WORTH_KEEPING = 15.0
-"""Seconds after which what comes of a layer is kept on disk: flash wears out."""
-MIB = 1024 * 1024  # `edge.model` has it, and costs this small process a tenth more
+"""Seconds after which a layer's download is saved to disk; this limits flash wear."""
+MIB = 1024 * 1024  # importing it from `edge.model` would make this process 10 % larger
 SAY_EVERY = 15.0
-"""Seconds; most pulls are over by then."""
+"""Seconds between progress messages, which each cost a report to the hub."""
 STEP = 0.1
-"""Part of all bytes that has to have come since the last word."""
+"""The fraction of the image that must arrive between progress messages."""
 SILENCE_MAX = 900.0
-"""Seconds: a router or a small registry that restarts is back by then."""
+"""Seconds; a restarting router or small registry is back by then."""
 MIRROR_SILENCE_MAX = 60.0
-"""Seconds of a mirror: another place has the same bytes."""
+"""The same for a mirror, which is shorter because other sources exist."""
 PAUSE_MAX = 30.0
 ENOUGH = 64 * 1024
-"""Bytes after which a broken line is taken up again at once: less, and a registry that
-breaks off at every word would be asked without end."""
+"""Bytes after which the backoff resets; less would retry a broken registry forever."""
 
 
 class Patience(Struct):
-    """The silence of one line; ``now`` is of a clock that never jumps."""
+    """The retry backoff and stall timeout of one download; times are monotonic."""
 
     heard_at: float
     silence_max: float = SILENCE_MAX
     _tries: int = 0
-    _heard: int = 0
+    _received: int = 0
 
     def hear(self, size: int, now: float) -> None:
-        """Note that bytes came."""
+        """Record received data, which restarts the stall timeout."""
         self.heard_at = now
-        self._heard += size
-        if self._heard >= ENOUGH:
+        self._received += size
+        if self._received >= ENOUGH:
             self._tries = 0
 
-    def pause(self, now: float, asked: float = 0.0) -> float | None:
-        """Return the seconds until the next try, None when it is time to give up.
+    def pause(self, now: float, retry_after: float = 0.0) -> float | None:
+        """Return the seconds until the next try, or None to give up.
 
-        ``asked`` are those that the registry wants at least.
+        ``retry_after`` is the minimum delay that the registry requested.
         """
-        pause = max(asked, min(PAUSE_MAX, 2.0**self._tries - 1))
-        self._tries, self._heard = min(self._tries + 1, 10), 0
+        pause = max(retry_after, min(PAUSE_MAX, 2.0**self._tries - 1))
+        self._tries, self._received = min(self._tries + 1, 10), 0
         return pause if now + pause - self.heard_at <= self.silence_max else None
 
 
 class Progress(Struct):
-    """How much of an image came; ``now`` is of a clock that never jumps."""
+    """Rate-limits the progress messages of a pull; times are monotonic."""
 
     total: int
     said_at: float
-    _came: int = 0
-    _said: int = 0
+    _received: int = 0
+    _reported: int = 0
 
     def hurry(self) -> None:
-        """Say the next word at once: the last one was that nothing comes."""
-        self._said = -self.total
+        """Report the next progress immediately, to replace a "waiting" message."""
+        self._reported = -self.total
         self.said_at -= SAY_EVERY
 
     def add(self, size: int, now: float) -> str:
-        """Count what came; return "12 of 50 MiB" when it is time for a word, or ""."""
-        self._came += size
+        """Count received bytes; return "12 of 50 MiB" if a message is due, or ""."""
+        self._received += size
         is_time = now >= self.said_at + SAY_EVERY
-        if not is_time or self._came < self._said + STEP * self.total:
+        if not is_time or self._received < self._reported + STEP * self.total:
             return ""
-        self._said, self.said_at = self._came, now
-        return f"{self._came / MIB:.0f} of {self.total / MIB:.0f} MiB"
+        self._reported, self.said_at = self._received, now
+        return f"{self._received / MIB:.0f} of {self.total / MIB:.0f} MiB"
 
 
 class Source:
-    """One image at one registry or its mirror; several threads may read its blobs."""
+    """One image at a registry or its mirrors; several threads may read its blobs."""
 
     def __init__(
         self,
-        order: Fetch,
+        request: Fetch,
         connect: Callable[[PullSource], Client],
         clock: Callable[[], float],
         sleep: Callable[[float], None],
-        tell: Callable[[str], None],
+        on_progress: Callable[[str], None],
     ) -> None:
-        """Ask nobody yet; ``clock`` never jumps, ``tell`` is for people who wait."""
-        self.order = order
+        """Connect to nothing yet; ``clock`` must be monotonic."""
+        self.order = request
         self.body = b""
-        """Its manifest."""
+        """The raw manifest."""
         self.media_type = ""
         self.image_id = ""
         self.progress = Progress(0, clock())
-        self._clock, self._sleep, self._tell = clock, sleep, tell
-        places = mirrors.places(order.registry, order.repository, order.access)
-        self._ways = tuple((connect(each), each.repository) for each in places)
+        self._clock, self._sleep, self._on_progress = clock, sleep, on_progress
+        origins = mirrors.places(request.registry, request.repository, request.access)
+        self._origins = tuple((connect(each), each.repository) for each in origins)
         self._first = 0
-        """The first of them that has the image."""
+        """The index of the first origin that has the image."""
         self._blobs: Mapping[str, Layer] = {}
         self._unpacked: dict[str, int] = {}
         self._needed = 0
-        self._partial = Partial(Path(order.partial) if order.partial else None)
+        self._partial = Partial(Path(request.partial) if request.partial else None)
 
     def open(self) -> int:
         """Read the manifest; return the bytes of disk that the image will take."""
-        said = self._find()
-        self.image_id = said.config.digest
-        self._blobs = {each.digest: each for each in (*said.layers, said.config)}
-        here = podman_store.digests(Path(self.order.store))
-        missing = {each.digest: each for each in said.layers if each.digest not in here}
+        parsed = self._find()
+        self.image_id = parsed.config.digest
+        self._blobs = {each.digest: each for each in (*parsed.layers, parsed.config)}
+        present = podman_store.digests(Path(self.order.store))
+        missing = {
+            each.digest: each for each in parsed.layers if each.digest not in present
+        }
         if manifest.needed_at_most(missing.values()) > self._free():
             for each in missing.values():
                 self._unpacked[each.digest] = self._footer(each)
@@ -140,25 +141,25 @@ class Source:
         return self._needed
 
     def close(self) -> None:
-        """Close the connections that rest; who reads goes on."""
-        for client, _ in self._ways:
+        """Close idle connections; running downloads continue."""
+        for client, _ in self._origins:
             client.close()
 
     def _find(self) -> manifest.Manifest:
-        """Return the manifest from the first place that has the one that was signed."""
+        """Return the signed manifest from the first origin that has it."""
         wanted = self.order.manifest
         while True:
-            client, repository = self._ways[self._first]
+            client, repository = self._origins[self._first]
             try:
-                found = client.manifest(repository, wanted)
-                said = manifest.read(found.body, wanted)
+                response = client.manifest(repository, wanted)
+                parsed = manifest.read(response.body, wanted)
             except EdgeError:
-                if self._first + 1 == len(self._ways):
+                if self._first + 1 == len(self._origins):
                     raise
                 self._first += 1
             else:
-                self.body, self.media_type = found.body, found.media_type
-                return said
+                self.body, self.media_type = response.body, response.media_type
+                return parsed
 
     def size(self, digest: str) -> int | None:
         """Return the size of a blob, None if it is not of this image."""
@@ -166,77 +167,77 @@ class Source:
         return blob.size if blob else None
 
     def read(self, digest: str, at: int) -> Iterator[bytes]:
-        """Yield a blob from an offset to its end, however often the line breaks.
+        """Yield a blob from an offset to its end, resuming after broken connections.
 
-        Raises what the registry's refusal is, `Unreachable` after a long silence, and
-        `RuntimeFailure` before the disk is full.
+        Raises the registry's error if it refuses, `Unreachable` after a long stall, and
+        `RuntimeFailure` before the disk fills up.
         """
         blob = self._blobs[digest]
         parts = self._parts(blob, at)
         if at or not self._partial.has(digest):
             yield from parts
             return
-        whole = hashlib.sha256()  # what was kept here is checked before Podman has it
+        whole = hashlib.sha256()  # verify saved chunks before Podman gets the last one
         for part in parts:
             whole.update(part)
             at += len(part)
             if at >= blob.size and f"sha256:{whole.hexdigest()}" != digest:
                 self._partial.drop(digest)
-                problem = f"cannot use layer {digest}: other bytes came than were named"
-                raise TemporaryError(f"{problem}; it is fetched anew")
+                problem = f"cannot use layer {digest}: digest mismatch"
+                raise TemporaryError(f"{problem}; downloading it again")
             yield part
 
     def _parts(self, blob: Layer, at: int) -> Iterator[bytes]:
-        """Yield a blob from the disk as far as it is there, else from a registry."""
-        way, patience = self._first, self._patience(self._first)
+        """Yield a blob from the saved chunks where possible, else from a registry."""
+        origin, backoff = self._first, self._backoff(self._first)
         is_old = self._partial.has(blob.digest)
         keep_at = self._clock() + (0.0 if is_old else WORTH_KEEPING)
         while at < blob.size:
-            if kept := self._partial.read(blob.digest, at):
-                at += len(kept)
-                yield kept
+            if saved := self._partial.read(blob.digest, at):
+                at += len(saved)
+                yield saved
                 continue
             try:
-                for part in self._fetched(way, blob, at):
+                for part in self._download(origin, blob, at):
                     if self._clock() >= keep_at and self._has_room_to_spare():
                         self._partial.add(blob.digest, at, part)
                     at += len(part)
-                    yield part  # whoever takes it may be slower than the line
-                    patience.hear(len(part), self._clock())
+                    yield part  # the consumer may be slower than the network
+                    backoff.hear(len(part), self._clock())
                     if self._partial.covers(blob.digest, at):
                         break
             except RuntimeFailure:
                 raise
             except EdgeError as error:
-                if self._wait(patience, error):
+                if self._wait(backoff, error):
                     continue
-                way += 1  # a mirror is not the only one that has it
-                if way == len(self._ways):
+                origin += 1  # fall back to the next mirror or the registry
+                if origin == len(self._origins):
                     raise
-                patience = self._patience(way)
+                backoff = self._backoff(origin)
 
-    def _patience(self, way: int) -> Patience:
-        """Return how long one place may be silent: a mirror need not come back."""
-        is_last = way + 1 == len(self._ways)
+    def _backoff(self, origin: int) -> Patience:
+        """Return the backoff for an origin; mirrors are given up sooner."""
+        is_last = origin + 1 == len(self._origins)
         return Patience(self._clock(), SILENCE_MAX if is_last else MIRROR_SILENCE_MAX)
 
-    def _wait(self, patience: Patience, error: EdgeError) -> bool:
+    def _wait(self, backoff: Patience, error: EdgeError) -> bool:
         """Wait before the next try; return whether there is one."""
         if not isinstance(error, TemporaryError):
             return False
-        asked = 0.0 if isinstance(error, Unreachable) else error.retry_after
-        pause = patience.pause(self._clock(), asked)
+        retry_after = 0.0 if isinstance(error, Unreachable) else error.retry_after
+        pause = backoff.pause(self._clock(), retry_after)
         if pause is None:
             return False
         if pause >= WORTH_A_WORD:
-            self._tell(f"waiting for the registry: {error}")
+            self._on_progress(f"waiting for the registry: {error}")
             self.progress.hurry()
         self._sleep(pause)
         return True
 
-    def _fetched(self, way: int, blob: Layer, at: int) -> Iterator[bytes]:
-        """Yield what comes over one connection."""
-        client, repository = self._ways[way]
+    def _download(self, origin: int, blob: Layer, at: int) -> Iterator[bytes]:
+        """Yield the data received over one connection."""
+        client, repository = self._origins[origin]
         with client.blob(repository, blob.digest, at) as answer:
             while at < blob.size:
                 self._check_room(blob, at)
@@ -248,9 +249,9 @@ class Source:
                 yield part
 
     def _check_room(self, blob: Layer, at: int) -> None:
-        """Raise before what is still to come, and to be unpacked, takes the last room.
+        """Raise if the rest of the layer, once unpacked, would use the disk's reserve.
 
-        Others write to this disk as well.
+        Other programs write to the same disk, so this is checked repeatedly.
         """
         free, reserve = self._free(), self.order.reserve
         rest = blob.size - at + self._unpacked.get(blob.digest, 0)
@@ -258,14 +259,12 @@ class Source:
             self._partial.drop()
             free = self._free()
         if free < reserve + rest:
-            problem = f"cannot fetch the rest: it takes {rest // MIB} MiB of disk, "
-            problem += (
-                f"{free // MIB:.0f} MiB are free and {reserve // MIB} MiB stay free"
-            )
-            raise RuntimeFailure(problem)
+            problem = f"cannot finish the pull: it needs {rest // MIB} MiB of disk, "
+            space = f"{free // MIB:.0f} MiB are free and {reserve // MIB} MiB reserved"
+            raise RuntimeFailure(problem + space)
 
     def _has_room_to_spare(self) -> bool:
-        """Return whether a piece fits beside all that the image takes."""
+        """Return whether a saved chunk fits in addition to the whole image."""
         return self._free() >= self.order.reserve + self._needed + PIECE
 
     def _free(self) -> float:
@@ -275,8 +274,8 @@ class Source:
         return disk.f_bavail * disk.f_frsize
 
     def _footer(self, layer: Layer) -> int:
-        """Return what a layer takes unpacked, by the registry's last four bytes."""
-        client, repository = self._ways[self._first]
+        """Return a layer's unpacked size, by downloading its last four bytes."""
+        client, repository = self._origins[self._first]
         tail, at = b"", max(0, layer.size - FOOTER)
         try:
             with client.blob(repository, layer.digest, at) as answer:
