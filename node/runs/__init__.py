@@ -1,1 +1,1 @@
-"""Open this to change when work that ends is started here, and what is known of it."""
+"""Jobs on the device: schedules, retries, workflows and run history."""

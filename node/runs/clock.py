@@ -1,21 +1,21 @@
-"""Says whether the wall clock may be believed soon after a start of the device."""
+"""Checks whether the wall clock is synchronised, which matters soon after a boot."""
 
 from pathlib import Path
 
 SET_WITHIN = 300.0
-"""Seconds after a boot in which NTP sets the clock, or there is none."""
+"""Seconds after boot after which the clock is trusted even without NTP."""
 TIMEX_BYTES = 512
-"""At least of `struct timex`, on every processor."""
+"""At least the size of `struct timex` on every architecture."""
 FORBIDDEN, TIME_ERROR = -1, 5
-"""What adjtimex(2) returns where nobody may ask, and while nobody has set the clock."""
+"""Results of adjtimex(2): the call is not permitted, and the clock is not set."""
 SYNCHRONIZED = Path("/run/systemd/timesync/synchronized")
-"""What systemd's own NTP client leaves when it has set it."""
+"""The file that systemd-timesyncd creates once it has set the clock."""
 
 
 def is_set(since_boot: float) -> bool:
-    """Return whether the kernel calls the wall clock set, or it had time to be.
+    """Return whether the clock is synchronised, or NTP has had enough time.
 
-    Many boards come back with the time of the power cut, until NTP was there.
+    Many boards boot with the time of the power cut until NTP corrects it.
     """
     if since_boot >= SET_WITHIN:
         return True
@@ -25,8 +25,8 @@ def is_set(since_boot: float) -> bool:
 
 
 def asked() -> int:
-    """Return what the kernel says of the clock; systemd may keep a unit from that."""
+    """Return the kernel's clock state; systemd's sandbox may forbid the call."""
     import ctypes  # noqa: PLC0415 - half a megabyte, for jobs soon after a boot
 
-    nothing = ctypes.create_string_buffer(TIMEX_BYTES)  # all zero: it changes nothing
-    return int(ctypes.CDLL(None).adjtimex(nothing))
+    timex = ctypes.create_string_buffer(TIMEX_BYTES)  # all zero: it changes nothing
+    return int(ctypes.CDLL(None).adjtimex(timex))

@@ -1,7 +1,7 @@
-"""Messages that wait for a function: on disk, each until its run is over.
+"""A function's message queue on disk; a message stays until its run has finished.
 
-Whoever sent one may forget it when `put` returns. What failed for good is kept aside,
-the last hundred, for people who look why and run it once more.
+A message is durable once `put` returns. The last hundred that finally failed are kept,
+so that operators can inspect and rerun them.
 """
 
 from contextlib import suppress
@@ -15,25 +15,25 @@ from edge.model import MESSAGE_MAX
 from node.runs.record import NUMBER_DIGITS
 
 WAITING_MAX, BYTES_MAX = 1_000, 16 * 1024 * 1024
-"""Messages, and bytes of all, that wait; then the sender keeps the others."""
+"""The limits on queued messages and bytes; beyond them, the sender must wait."""
 FAILED_MAX = 100
 FAILED = "failed"
 TOPIC_MAX = 65_535
-"""Bytes, as MQTT has it."""
+"""Bytes; MQTT's limit."""
 
 
 class Letter(Struct, frozen=True, kw_only=True):
-    """One message."""
+    """One message in a function's queue."""
 
     number: int
     topic: str
-    """"" for one that came over HTTP, or with a call."""
+    """The MQTT topic; "" for an HTTP request or a remote call."""
     payload: bytes
-    """Of one that is too large: its beginning, one byte more than is allowed."""
+    """Truncated to one byte over the limit if the message is too large."""
 
     @property
     def is_too_large(self) -> bool:
-        """Return whether no function gets it."""
+        """Return whether it exceeds the size limit for function messages."""
         return len(self.payload) > MESSAGE_MAX
 
 
@@ -41,11 +41,11 @@ class Inbox:
     """The messages of one function, oldest first."""
 
     def __init__(self, folder: Path, *, after: int = 0) -> None:
-        """Take up what is there; numbers up to ``after`` had their runs already."""
+        """Load the queue; message numbers up to ``after`` were already used."""
         self._folder = folder
         self._failed = folder / FAILED
         self.is_new = not folder.exists()
-        """Whether nobody has listened for it yet, since its function was deployed."""
+        """Whether the function has not subscribed yet since it was deployed."""
         files.sweep(folder)
         names = (each.name for each in folder.glob("[0-9]*"))
         self._waiting = {int(e): (folder / e).stat().st_size for e in sorted(names)}
@@ -54,31 +54,33 @@ class Inbox:
 
     @property
     def first(self) -> int:
-        """Return the number of the message that is next, 0 for none."""
+        """Return the number of the next message, or 0."""
         return next(iter(self._waiting), 0)
 
     @property
     def is_full(self) -> bool:
-        """Return whether no more is taken in for now."""
+        """Return whether the queue accepts no more messages for now."""
         size = sum(self._waiting.values())
         return len(self._waiting) >= WAITING_MAX or size >= BYTES_MAX
 
     def open(self) -> None:
-        """Remember that somebody listens: what a broker keeps from now on is ours."""
+        """Record the first subscription, so later ones resume the broker's session."""
         self.is_new = False
-        with suppress(OSError):  # then the first message makes it
+        with suppress(OSError):  # otherwise the first message creates it
             files.make_folder(self._folder)
 
     def is_too_large(self, number: int) -> bool:
-        """Return whether a message that waits is one that no function gets."""
+        """Return whether a queued message exceeds the size limit."""
         may_be = self._waiting.get(number, 0) > MESSAGE_MAX
-        letter = self.read(number) if may_be else None
-        return letter is not None and letter.is_too_large
+        message = self.read(number) if may_be else None
+        return message is not None and message.is_too_large
 
     def put(self, topic: str, payload: bytes) -> int:
-        """Keep a message and return its number; raise `StoreError`."""
+        """Store a message and return its number; raise `StoreError`."""
         if self.is_full:
-            raise StoreError(f"cannot take more messages: {len(self._waiting)} wait")
+            raise StoreError(
+                f"cannot accept more messages: {len(self._waiting)} queued"
+            )
         number = self._last + 1
         content = topic.encode() + b"\n" + payload[: MESSAGE_MAX + 1]
         files.write(self._path(number), content)
@@ -88,17 +90,17 @@ class Inbox:
 
     def read(self, number: int) -> Letter | None:
         """Return a message, None for one that is gone."""
-        most = TOPIC_MAX + len("\n") + MESSAGE_MAX + 1
+        limit = TOPIC_MAX + len("\n") + MESSAGE_MAX + 1
         for folder in (self._folder, self._failed):
-            content = files.read(folder / _name(number), at_most=most)
+            content = files.read(folder / _name(number), at_most=limit)
             if content is not None:
                 topic, _, payload = content.partition(b"\n")
-                found = topic.decode(errors="replace")
-                return Letter(number=number, topic=found, payload=payload)
+                text = topic.decode(errors="replace")
+                return Letter(number=number, topic=text, payload=payload)
         return None
 
     def close(self, number: int, *, is_done: bool) -> None:
-        """Remove a message whose run is over, or keep it aside if that failed."""
+        """Delete a finished message, or move it to ``failed/`` if its run failed."""
         if number not in self._waiting:
             return
         if is_done:

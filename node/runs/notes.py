@@ -1,6 +1,7 @@
-"""What voters write down of a ``strict`` job: which attempt was begun, and its end.
+"""The note in which voters record a ``strict`` job's last attempt.
 
-``night/backup@2026-12-18T02:00Z#1`` was begun, with ``!`` behind it is over for good.
+``night/backup@2026-12-18T02:00Z#1`` means that attempt 1 has started. A trailing ``!``
+means that the run has finished.
 """
 
 from typing import NamedTuple
@@ -9,7 +10,7 @@ ENDED = "!"
 
 
 class Begun(NamedTuple):
-    """The last that was begun of a job, on whichever device."""
+    """The last attempt of a job that was started on any device."""
 
     run: str
     attempts: int
@@ -17,17 +18,17 @@ class Begun(NamedTuple):
 
 
 def begun(run: str, attempt: int) -> str:
-    """Return what is written down before an attempt is started."""
+    """Return the note to record before an attempt starts."""
     return f"{run}#{attempt}"
 
 
 def ended(run: str, attempts: int) -> str:
-    """Return what is written down when nobody is to try a run again."""
+    """Return the note that says that a run must not be tried again."""
     return f"{begun(run, attempts)}{ENDED}"
 
 
 def read(text: str) -> Begun | None:
-    """Return what a note says, None for none that makes sense."""
+    """Parse a note; return None if it is empty or invalid."""
     run, _, number = text.removesuffix(ENDED).rpartition("#")
     if not run or not (number.isascii() and number.isdecimal()):
         return None

@@ -1,8 +1,7 @@
-"""Says which jobs hand on too much, while they write: the disk must not fill.
+"""Enforces the size limit on job outputs, and syncs finished outputs to disk.
 
-Ordinary file systems have no limit for a folder, so it is counted. Nothing wakes up
-while no job runs. What others will read is saved beside the loop: 64 MiB take an SD
-card longer than a lease lasts.
+Ordinary file systems have no folder quota, so sizes are polled while a job runs.
+Syncing happens in a thread, because 64 MiB can take an SD card longer than a lease.
 """
 
 import asyncio
@@ -16,24 +15,24 @@ from node.containers.config import run_files
 from node.containers.config.run_mounts import HANDED_MAX
 
 COUNT_EVERY = 0.2
-"""Seconds; an SD card takes 10 MB in them."""
+"""Seconds; an SD card writes up to 10 MB in that time."""
 REST = 20.0
-"""Times as long as a count took until the next one: thousands of files take time."""
+"""Pause after a measurement, in multiples of its duration; many files take long."""
 
 
 class Outputs(Struct, kw_only=True):
-    """The folders that jobs write to now."""
+    """The output folders of the running jobs."""
 
     sizes: dict[str, int] = field(default_factory=dict)
-    """Folder → its bytes at the last count."""
+    """Folder → its size in bytes at the last measurement."""
     saved: dict[str, str] = field(default_factory=dict)
-    """Folder → why it could not be saved, "" where it outlives a power cut."""
+    """Folder → why syncing it failed, or "" if it is safely on disk."""
     _unsaved: set[str] = field(default_factory=set)
     _has_any: asyncio.Event = field(default_factory=asyncio.Event)
     _has_unsaved: asyncio.Event = field(default_factory=asyncio.Event)
 
     def watch(self, folders: Iterable[str]) -> None:
-        """Count exactly these from now on."""
+        """Measure exactly these folders from now on."""
         self.sizes = {each: self.sizes.get(each, 0) for each in folders}
         self.saved = {e: why for e, why in self.saved.items() if e in self.sizes}
         self._unsaved &= self.sizes.keys()
@@ -43,17 +42,17 @@ class Outputs(Struct, kw_only=True):
             self._has_any.clear()
 
     def discard(self, folder: str, size: int) -> None:
-        """Remove what was too much; its size is known for as long as it is watched."""
+        """Delete an oversized output, but remember its size while it is watched."""
         self.sizes[folder] = size
         run_files.remove(folder)
 
     def save_soon(self, folder: str) -> None:
-        """Have what a job left written to the disk; `saved` tells when it is."""
+        """Queue a folder for syncing; it appears in `saved` when that is done."""
         self._unsaved.add(folder)
         self._has_unsaved.set()
 
     async def save(self) -> None:
-        """Save what waits for that now."""
+        """Sync all queued folders."""
         self._has_unsaved.clear()
         for folder in sorted(self._unsaved):
             problem = ""
@@ -66,7 +65,7 @@ class Outputs(Struct, kw_only=True):
                 self.saved[folder] = problem
 
     async def run(self, on_change: Callable[[], None]) -> None:
-        """Count and save until cancelled."""
+        """Measure and sync until cancelled."""
         async with asyncio.TaskGroup() as group:
             group.create_task(self._keep_counting(on_change))
             while await self._has_unsaved.wait():
@@ -83,7 +82,7 @@ class Outputs(Struct, kw_only=True):
             took = time.thread_time() - began
 
     def count(self) -> bool:
-        """Return whether one more folder has too much in it."""
+        """Measure the folders; return whether another one has exceeded the limit."""
         within = [each for each, size in self.sizes.items() if size <= HANDED_MAX]
         self.sizes |= {each: run_files.size(each) for each in within}
         return any(self.sizes[each] > HANDED_MAX for each in within)

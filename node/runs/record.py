@@ -1,7 +1,6 @@
-"""What a device knows of the runs of one job: it survives power cuts.
+"""The stored run history of one job, which survives power cuts.
 
-A run is on disk before its process starts, so its attempts can be counted whatever
-happens afterwards.
+A run is saved before its process starts, so its attempts are always counted.
 """
 
 from typing import Annotated, Literal
@@ -15,9 +14,9 @@ from edge.names import Counter, Seconds, Short, Text
 RunState = Literal["due", "running", "done", "failed", "interrupted"]
 OPEN = frozenset({"due", "running"})
 KEPT = 20
-"""Runs of each job."""
+"""Runs kept per job."""
 NUMBER_DIGITS = 12
-"""Of the number of a message."""
+"""The most digits in a message number."""
 RECORD_MAX = 256 * 1024
 """Bytes; a record has about 4 KiB."""
 
@@ -26,34 +25,34 @@ class Past(
     msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True,
     forbid_unknown_fields=True,
 ):  # fmt: skip
-    """One run, from the moment that it is due."""
+    """One run of a job, recorded from the time that it becomes due."""
 
     name: Short
     """``night/backup@2026-12-18T02:00Z``, the same in every attempt."""
     version: Counter
-    """In which its last attempt began."""
+    """The revision in which its last attempt started."""
     state: RunState = "due"
     due_at: Seconds = 0.0
-    """The moment of its schedule, in seconds since the epoch; 0 for other causes."""
+    """Its scheduled time in seconds since the epoch; 0 for other triggers."""
     letter: Counter = 0
-    """The number of the message that it is for, 0 for none."""
+    """The number of the message that triggered it, or 0."""
     attempts: Counter = 0
-    """Starts, each written down before it."""
+    """The number of starts, each saved beforehand."""
     began_at: Seconds = 0.0
-    """Seconds since the epoch, by the device's clock, of the last start."""
+    """The last start, in seconds since the epoch by the device's clock."""
     ended_at: Seconds = 0.0
     since: Seconds = 0.0
-    """Seconds since boot of the last change; it means nothing after another boot."""
+    """The last change, in seconds since boot; meaningless after a reboot."""
     took: Seconds = 0.0
     """Seconds that its last attempt ran."""
     code: Annotated[int, Meta(ge=-1, le=255)] = -1
-    """With which it ended last, -1 where nobody knows."""
+    """The last exit code; -1 if unknown."""
     reason: Text = ""
     """Why its last attempt failed, or is to be stopped."""
 
     @property
     def is_open(self) -> bool:
-        """Return whether it runs, or is to be started (again)."""
+        """Return whether it is running or due to start."""
         return self.state in OPEN
 
 
@@ -65,15 +64,15 @@ class JobRecord(
 
     runs: Annotated[tuple[Past, ...], Meta(max_length=KEPT)] = ()
     handled: Seconds = 0.0
-    """The newest moment of its schedule that was dealt with, since the epoch."""
+    """The latest scheduled time that was processed, in seconds since the epoch."""
     ended: Counter = 0
-    """Its newest run that is over, as in `edge.model.ReplicaStatus`."""
+    """Its newest finished run, as in `edge.model.ReplicaStatus`."""
     done_at: Seconds = 0.0
-    """When a run last ended with 0 here, however many failed since."""
+    """When a run last succeeded on this device."""
 
     @property
     def open(self) -> Past | None:
-        """Return the run that is not over, None if all are."""
+        """Return the unfinished run, or None."""
         last = self.runs[-1] if self.runs else None
         return last if last is not None and last.is_open else None
 
@@ -82,18 +81,18 @@ class JobRecord(
         return any(each.name == name for each in self.runs)
 
     def having(self, run: Past) -> "JobRecord":
-        """Return the record with this run instead of the one of its name, or added."""
+        """Return the record with this run added, replacing any of the same name."""
         others = [each for each in self.runs if each.name != run.name]
         return msgspec.structs.replace(self, runs=(*others, run)[-KEPT:])
 
 
 def encode(record: JobRecord) -> bytes:
-    """Return the one spelling of what is kept."""
+    """Encode a job record deterministically."""
     return msgspec.json.encode(record, order="deterministic")
 
 
 def decode(content: bytes) -> JobRecord:
-    """Return what was kept; raise `WireError` if it is damaged."""
+    """Decode a job record; raise `WireError` if it is damaged."""
     try:
         return msgspec.json.decode(content, type=JobRecord)
     except (msgspec.MsgspecError, UnicodeError, RecursionError) as error:

@@ -1,4 +1,4 @@
-"""How a job stands: what is to be done with its container, and what people are told."""
+"""Derives a job's state: what to do with its container, and the status to report."""
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -15,46 +15,46 @@ from node.runs.record import JobRecord, Past
 
 DAY = 86_400.0
 LOOK_AGAIN = 0.25
-"""Seconds until a look at a process that is gone: Podman soon knows how it ended."""
+"""Seconds between observations until Podman reports a process's exit."""
 CLOCK_AGAIN = 10.0
-"""Seconds until the clock is asked again whether it was set."""
+"""Seconds between checks whether the clock is synchronised."""
 UNITS = ((3600.0, "h"), (60.0, "m"))
 TURNS = {"waiting": "waiting", "due": "waiting", "passed over": "passed over"}
 Said = tuple[ReplicaState, bool, str]
-"""State, whether it is healthy, and a sentence."""
+"""State, whether it is healthy, and the reason to show."""
 
 
 class Stand(Struct, frozen=True, kw_only=True):
-    """One job at one moment."""
+    """The current state of one job, as input for the reconcile planner."""
 
     attempt: Attempt | None = None
-    """What is to be started, or runs; None while nothing is due."""
+    """The attempt that is due or running, or None."""
     is_begun: bool = False
-    """Whether its start is on disk: then nobody starts it once more."""
+    """Whether its start is on disk, so that it must not be started again."""
     stops: str = ""
-    """Why it has to be stopped, "" if it may go on."""
+    """Why it must be stopped, or ""."""
     is_immediate: bool = False
-    """Whether it gets no time to end by itself then."""
+    """Whether to kill it rather than stop it gracefully."""
     state: ReplicaState = "ready"
-    """What is said where nothing is to be started or fetched."""
+    """The state to report if nothing has to be started or pulled."""
     is_healthy: bool = False
     reason: str = ""
     ended: int = 0
     status: JobStatus | None = None
     wake_at: float | None = None
-    """When to look again though nothing happens, in seconds since boot."""
+    """When to reconcile again even without an event, in seconds since boot."""
 
 
 def stand(record: JobRecord, job: Job, now: JobMoment) -> Stand:
-    """Return how a job stands."""
+    """Derive a job's state from its record, config and observation."""
     due_in = _due_in(job, now)
     next_at = round(now.wall + due_in) if due_in is not None and now.has_clock else 0
     status = _status(record, job, float(next_at))
-    return replace(_stand(record, job, now, due_in), status=status)
+    return replace(_state(record, job, now, due_in), status=status)
 
 
 def _status(record: JobRecord, job: Job, next_at: float) -> JobStatus:
-    """Return for programs what the reason says to people."""
+    """Return the job's machine-readable status."""
     turn = TURNS.get(job.step or "", "")
     last = next((each for each in reversed(record.runs) if not each.is_open), None)
     if last is None:
@@ -70,11 +70,11 @@ def _status(record: JobRecord, job: Job, next_at: float) -> JobStatus:
     )
 
 
-def _stand(record: JobRecord, job: Job, now: JobMoment, due_in: float | None) -> Stand:
+def _state(record: JobRecord, job: Job, now: JobMoment, due_in: float | None) -> Stand:
     run = record.open
     wakes = [] if due_in is None else [now.since_boot + due_in]
     attempt = course.attempt(record, now.since_boot)
-    # A neighbour that takes over begins the whole run again: it lacks what was made.
+    # A neighbour that takes over must repeat the whole run: it lacks the outputs.
     ended = 0 if job.is_followed else record.ended
     if run is None and job.letter:
         wakes.append(course.next_letter_at(record, now))
@@ -90,11 +90,11 @@ def _stand(record: JobRecord, job: Job, now: JobMoment, due_in: float | None) ->
     tries = f"attempt {run.attempts} of {job.run.retries + 1}"
     if run.state == "running":
         is_gone = now.container is None or not now.container.is_running
-        is_flooding = now.handed > HANDED_MAX  # also where a full disk takes no record
-        is_unheard = job.is_strict and job.note is None
-        if is_gone and not is_unheard:
+        is_flooding = now.handed > HANDED_MAX  # even if a full disk blocks the record
+        awaits_voters = job.is_strict and job.note is None
+        if is_gone and not awaits_voters:
             wakes.append(now.since_boot + LOOK_AGAIN)
-        elif not (is_gone or run.reason):  # else somebody has to end first
+        elif not (is_gone or run.reason):  # otherwise it is already being stopped
             wakes.append(run.since + job.run.timeout)
         return Stand(
             attempt=attempt,
@@ -109,7 +109,7 @@ def _stand(record: JobRecord, job: Job, now: JobMoment, due_in: float | None) ->
         )
     if attempt is None:
         wakes.append(course.ready_at(run, now.since_boot))
-    pause = f"trying again after {course.pause(run.attempts):.0f} s"
+    pause = f"retrying after {course.pause(run.attempts):.0f} s"
     return Stand(
         attempt=attempt,
         state="backing-off" if run.attempts else "starting",
@@ -120,7 +120,7 @@ def _stand(record: JobRecord, job: Job, now: JobMoment, due_in: float | None) ->
 
 
 def _due_in(job: Job, now: JobMoment) -> float | None:
-    """Return the seconds until something is due by the clock, None for never."""
+    """Return the seconds until the next scheduled run, or None."""
     if not job.run.at:
         return None
     if not now.has_clock:
@@ -130,48 +130,48 @@ def _due_in(job: Job, now: JobMoment) -> float | None:
 
 
 def _idle(record: JobRecord, job: Job, now: JobMoment, due_in: float | None) -> Said:
-    """Return what is said of a job while none of its runs is open."""
+    """Return the status of a job that has no open run."""
     if job.run.at and not windows.is_zone(job.run.zone):
-        problem = f"this device does not know the zone {job.run.zone}"
-        return "failed", False, f"{problem}: update its tzdata, or write another zone"
+        problem = f"time zone {job.run.zone} is not installed on this device"
+        return "failed", False, f"{problem}: update its tzdata, or use another zone"
     last = _last(record, job)
-    if found := _waiting(record, job, now):
-        return found
+    if waiting := _waiting(record, job, now):
+        return waiting
     words = []
     if job.run.at and due_in is not None:
         words.append(f"next {_next(job, now.wall + due_in, due_in)}")
-    rests: ReplicaState = "done" if job.is_once else "ready"
+    idle: ReplicaState = "done" if job.is_once else "ready"
     if last is None:
-        return rests, True, " · ".join(words)
+        return idle, True, " · ".join(words)
     if last.state == "done":
         words.append(f"{'' if job.is_once else 'last '}done in {lasted(last.took)}")
-        return rests, True, " · ".join(words)
+        return idle, True, " · ".join(words)
     words.append(last.reason or last.state)
-    # What an older version did says nothing of this one.
+    # An older revision's failure does not count against this one.
     is_of_this = last.version == job.version or job.is_once
     return ("failed" if is_of_this else "ready"), not is_of_this, " · ".join(words)
 
 
 def _waiting(record: JobRecord, job: Job, now: JobMoment) -> Said | None:
-    """Return what a job waits for before anything of it can be due."""
-    is_unheard = job.is_strict and job.note is None
-    if awaited := job.trouble or ("waits for the voters" if is_unheard else ""):
+    """Return the status of a job that is waiting for a precondition, or None."""
+    awaits_voters = job.is_strict and job.note is None
+    if awaited := job.trouble or ("waiting for the voters" if awaits_voters else ""):
         return "waiting", False, awaited
     if job.run.at and not now.has_clock:
-        return "waiting", True, "waits for a clock"
+        return "waiting", True, "waiting for clock sync"
     if job.step in {"waiting", "due"}:
-        # Of each version, a deploy waits for all steps; by the clock, for none.
+        # A deploy waits for all steps of a run-once workflow, but not a scheduled one.
         state: ReplicaState = "waiting" if job.is_once else "ready"
-        return state, not job.is_once, "waits for its turn"
+        return state, not job.is_once, "waiting for earlier steps"
     if job.step == "passed over":
-        return "ready", True, "was not needed"
+        return "ready", True, "skipped in this run"
     if job.is_once and not _last(record, job) and record.ended != job.version:
-        return "waiting", False, "waits for its first run"
+        return "waiting", False, "waiting for its first run"
     return None
 
 
 def _last(record: JobRecord, job: Job) -> Past | None:
-    """Return the run that says how a job is: its last one, or that of its version."""
+    """Return the run that determines the status: the last, or this revision's."""
     if job.is_once and job.step is None:
         name = course.name_of_version(job.name, job.version)
         return next((each for each in record.runs if each.name == name), None)
@@ -184,7 +184,7 @@ def _next(job: Job, at: float, due_in: float) -> str:
 
 
 def lasted(seconds: float) -> str:
-    """Return a time as people say it: ``40 s``, ``4 m``, ``2 h``."""
+    """Format a duration: ``40 s``, ``4 m``, ``2 h``."""
     for unit, word in UNITS:
         if seconds >= 2 * unit:
             return f"{seconds / unit:.0f} {word}"

@@ -1,8 +1,8 @@
-"""Whose turn it is in a workflow: jobs that run after others, in the same run.
+"""Workflows: decides which step is due among jobs that depend on each other.
 
-All steps of one run share what stands behind the ``@`` of its name. A step's turn is
-when every job that it waits for ended in that run as it wants. Where one ended
-otherwise, it is passed over in that run, and so is what waits for it.
+All steps of one run share the ID after the ``@`` in their run names. A step is due when
+every job that it needs has finished that run with the required outcome. Otherwise it is
+skipped ("passed over"), as are the steps that depend on it.
 """
 
 from collections.abc import Mapping
@@ -21,33 +21,33 @@ class Workflow(Struct, frozen=True, kw_only=True):
     """The jobs of a deployment on this device, by the names of their workloads."""
 
     needs: Mapping[str, tuple[Need, ...]]
-    """What each step waits for; a job that is none begins the run."""
+    """Each step's dependencies; a job without an entry starts the workflow."""
     records: Mapping[str, JobRecord]
     version: int = 0
-    """Of the deployment as it is now."""
+    """The deployment's current revision."""
     _states: dict[str, StepState] = field(default_factory=dict)
     _runs: dict[str, str] = field(default_factory=dict)
 
     def run(self, name: str) -> str:
-        """Return in which run a job is now: its part behind the ``@``, "" for none."""
+        """Return the ID of the workflow run that a job is in, or ""."""
         if name not in self._runs:
-            self._runs[name] = ""  # a circle ends here
-            found = {self.run(each.workload) for each in self.needs.get(name, ())}
+            self._runs[name] = ""  # stops a dependency cycle
+            ids = {self.run(each.workload) for each in self.needs.get(name, ())}
             runs = self.records.get(name, JobRecord()).runs
             if name not in self.needs:
-                found = {run_of(runs[-1].name)} if runs else {""}
-            self._runs[name] = found.pop() if len(found) == 1 else ""
+                ids = {run_of(runs[-1].name)} if runs else {""}
+            self._runs[name] = ids.pop() if len(ids) == 1 else ""
         return self._runs[name]
 
     def state(self, name: str) -> StepState:
-        """Return how far a job is in the present run."""
+        """Return a job's state in the current workflow run."""
         if name not in self._states:
-            self._states[name] = "waiting"  # a circle ends here
+            self._states[name] = "waiting"  # stops a dependency cycle
             self._states[name] = self._state(name)
         return self._states[name]
 
     def is_under_way(self, name: str) -> bool:
-        """Return whether steps that follow a job are still to come, or at work."""
+        """Return whether any step after a job is still pending or running."""
         seen, left = {name}, [name]
         while left:
             before = left.pop()
@@ -62,7 +62,7 @@ class Workflow(Struct, frozen=True, kw_only=True):
         return False
 
     def first(self, name: str) -> str:
-        """Return a job that begins the run of a step."""
+        """Return the job that starts the workflow of a step."""
         seen: set[str] = set()
         while name in self.needs and name not in seen:
             seen.add(name)
@@ -87,12 +87,12 @@ class Workflow(Struct, frozen=True, kw_only=True):
         return "due" if is_wanted and not is_late else "passed over"
 
     def _began_in(self, name: str, run: str) -> int:
-        """Return in which version a run began: a step that is new since is no part."""
+        """Return the revision in which a run began; steps added later are skipped."""
         first = self.records.get(self.first(name), JobRecord())
-        found = (each.version for each in first.runs if run_of(each.name) == run)
-        return next(found, self.version)
+        revisions = (each.version for each in first.runs if run_of(each.name) == run)
+        return next(revisions, self.version)
 
 
 def run_of(name: str) -> str:
-    """Return which run one of its steps is of: what stands behind the ``@``."""
+    """Return the workflow run ID in a run's name: the part after the ``@``."""
     return name.partition("@")[2]
