@@ -1,1 +1,1 @@
-"""Open this to change how messages reach the functions of this device."""
+"""Triggers for functions: MQTT subscriptions and HTTP listeners."""

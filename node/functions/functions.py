@@ -1,6 +1,6 @@
-"""Gives each function of this device its ear: a subscription, or ports.
+"""Runs the trigger of each function on this device: MQTT subscription or HTTP.
 
-Both put what comes into the function's inbox; `node.runs` has it run.
+A trigger puts messages into the function's inbox, and `node.runs` starts the runs.
 """
 
 import asyncio
@@ -25,27 +25,27 @@ from node.network.traffic import Traffic
 from node.runs.runs import Runs
 
 LOOK_EVERY = 0.05
-"""Seconds between looks while a caller waits for the end of a run."""
+"""Seconds between checks while an HTTP caller waits for its run to finish."""
 AGAIN_AFTER = 5.0
-"""Seconds until a port that is taken is tried again."""
+"""Seconds between attempts to bind a port that is in use."""
 
 Cause = tuple[Run | None, tuple[Port, ...], tuple[bool, ...]]
-"""Where messages come from; while that stays, a function keeps its ear."""
+"""A function's message source; its trigger is restarted only if this changes."""
 
 
 class Functions(Struct, kw_only=True):
-    """All of them."""
+    """The triggers of all functions on this device."""
 
     agent: Agent
     runs: Runs
     traffic: Traffic
     changed: asyncio.Event
-    """Set after each look at what is to run here."""
+    """Set after each reconcile pass."""
     _tasks: dict[Slot, tuple[Cause, asyncio.Task[None]]] = field(default_factory=dict)
-    _ears: dict[Slot, Ear] = field(default_factory=dict)
+    _listeners: dict[Slot, Ear] = field(default_factory=dict)
 
     async def run(self) -> None:
-        """Follow which functions there are, until cancelled."""
+        """Start and stop triggers as functions change, until cancelled."""
         async with asyncio.TaskGroup() as group:
             while True:
                 self.changed.clear()
@@ -55,19 +55,19 @@ class Functions(Struct, kw_only=True):
                     if each.workload.run and each.workload.run.is_function
                 }
                 for slot, (before, task) in list(self._tasks.items()):
-                    if slot not in wanted or self._cause(wanted[slot]) != before:
+                    if slot not in wanted or self._config(wanted[slot]) != before:
                         task.cancel()
                         if before[1]:  # its ports may be wanted again at once
                             await asyncio.wait([task])
                         del self._tasks[slot]
                         self.runs.troubles.pop(slot, None)
                 for slot in wanted.keys() - self._tasks.keys():
-                    task = group.create_task(self._hear(wanted[slot]))
-                    self._tasks[slot] = (self._cause(wanted[slot]), task)
+                    task = group.create_task(self._run_trigger(wanted[slot]))
+                    self._tasks[slot] = (self._config(wanted[slot]), task)
                 await self.changed.wait()
 
-    def _cause(self, function: Replica) -> Cause:
-        return *_cause(function.workload), self._broker_permissions(function)
+    def _config(self, function: Replica) -> Cause:
+        return *_trigger_settings(function.workload), self._broker_permissions(function)
 
     def _broker_permissions(self, function: Replica) -> tuple[bool, ...]:
         """Return the permissions that an open subscription may depend on.
@@ -86,39 +86,39 @@ class Functions(Struct, kw_only=True):
             return (may_call,)
         return may_call, permissions.egress_policy(self.agent, function).has_host_access
 
-    async def _hear(self, function: Replica) -> None:
-        cause = function.workload.run
-        if cause and cause.topic:
-            await self._listen(function, cause.topic)
+    async def _run_trigger(self, function: Replica) -> None:
+        run = function.workload.run
+        if run and run.topic:
+            await self._listen(function, run.topic)
         else:
-            await self._open(function)
+            await self._serve_http(function)
 
     async def _listen(self, function: Replica, topic: str) -> None:
         source, ledger = sources.read(topic), self.agent.ledger
-        of, workload = function.deployment, function.workload.name
+        deployment, workload = function.deployment, function.workload.name
         await Listening(
             client_id=f"{function.slot} on {self.agent.device.name}",
             topic=source.topic,
             inbox=self.runs.inbox(function.slot),
             where=lambda: places.find(
                 source,
-                policy.reached(ledger.deployments, of, workload),
+                policy.reached(ledger.deployments, deployment, workload),
                 self.traffic.view("").table,
             ),
             route=lambda address, port: permissions.egress_policy(
                 self.agent, function
             ).route(address, port),
             came=self.runs.woken,
-            says=lambda trouble: self._note(function.slot, trouble),
+            says=lambda trouble: self._set_problem(function.slot, trouble),
         ).run()
 
-    async def _open(self, function: Replica) -> None:
-        """Have its ports open for as long as this task lives.
+    async def _serve_http(self, function: Replica) -> None:
+        """Keep the function's HTTP ports open until this task is cancelled.
 
-        Who calls it by name is led to one that the kernel chose; those of the LAN are
-        what the manifest says.
+        Calls by service name go to a port that the kernel chose; LAN ports are the
+        manifest's.
         """
-        # The server's modules are for devices that have such a function.
+        # Imported late, so only devices with an HTTP function load the server.
         from node.functions.web import Door, Returned  # noqa: PLC0415
 
         loop = asyncio.get_running_loop()
@@ -127,41 +127,41 @@ class Functions(Struct, kw_only=True):
             answer = self._answer(function, payload, is_later=is_later)
             return Returned(*asyncio.run_coroutine_threadsafe(answer, loop).result())
 
-        async def opened(address: str, port: int, mark: int = 0) -> Door:
+        async def listen(address: str, port: int, mark: int = 0) -> Door:
             while True:
                 try:
-                    doors.append(Door(port, serve, address=address, mark=mark))
+                    listeners.append(Door(port, serve, address=address, mark=mark))
                 except OSError as error:
                     which = f"port {port}" if port else "a port"
-                    self._note(slot, f"cannot open {which}: {error.strerror}")
+                    self._set_problem(slot, f"cannot open {which}: {error.strerror}")
                     await asyncio.sleep(AGAIN_AFTER)
                 else:
-                    return doors[-1]
+                    return listeners[-1]
 
-        slot, workload, doors = function.slot, function.workload, list[Door]()
+        slot, workload, listeners = function.slot, function.workload, list[Door]()
         try:
             if ports.function_port(workload):
-                door = await opened(EVERY_IPV4, 0, ADMITTED)
+                listener = await listen(EVERY_IPV4, 0, ADMITTED)
                 own = (function.deployment, workload.name)
-                self._ears[slot] = Ear(slot=slot, own=own, port=door.port)
-                self._lead()
+                self._listeners[slot] = Ear(slot=slot, own=own, port=listener.port)
+                self._update_routes()
             for each in ports.of_function(workload):
-                await opened(each.address, each.host)
-            self._note(slot, "")
+                await listen(each.address, each.host)
+            self._set_problem(slot, "")
             await asyncio.Event().wait()
         finally:
-            self._ears.pop(slot, None)
-            self._lead()
-            for door in doors:
-                await asyncio.to_thread(door.close)
+            self._listeners.pop(slot, None)
+            self._update_routes()
+            for listener in listeners:
+                await asyncio.to_thread(listener.close)
 
-    def _lead(self) -> None:
-        self.traffic.lead(tuple(self._ears.values()))
+    def _update_routes(self) -> None:
+        self.traffic.lead(tuple(self._listeners.values()))
 
     async def _answer(
         self, function: Replica, payload: bytes, *, is_later: bool
     ) -> tuple[int, bytes]:
-        """Have a message run; return a status and what the function answers."""
+        """Run the function for a message; return the HTTP status and response body."""
         slot, job = function.slot, f"{function.deployment}/{function.workload.name}"
         try:
             number = self.runs.inbox(slot).put("", payload)
@@ -184,15 +184,15 @@ class Functions(Struct, kw_only=True):
         )
         return HTTPStatus.OK, content
 
-    def _note(self, slot: Slot, trouble: str) -> None:
-        """Have people told what is in the way of messages."""
+    def _set_problem(self, slot: Slot, trouble: str) -> None:
+        """Show in the function's status why it cannot receive messages."""
         if self.runs.troubles.get(slot, "") != trouble:
             self.runs.troubles[slot] = trouble
             self.runs.woken()
 
 
-def _cause(function: Workload) -> tuple[Run | None, tuple[Port, ...]]:
+def _trigger_settings(function: Workload) -> tuple[Run | None, tuple[Port, ...]]:
     run = function.run
-    if run and run.http:  # callers notice nothing of a new version
+    if run and run.http:  # keep the listener open across revisions
         run = Run(http=run.http, http_private=run.http_private)
     return run, ports.of_function(function)

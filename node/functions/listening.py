@@ -1,8 +1,8 @@
-"""Takes messages of a site's broker, for one function.
+"""The MQTT trigger: receives one function's messages from a broker at its site.
 
-One is acknowledged when it is on disk. While the inbox is full, the broker keeps the
-others; so it does while this device is away. What it kept for a deployment of the same
-name that has ended is dropped.
+A message is acknowledged once it is on disk. The broker queues further messages while
+the inbox is full or the device is offline. Messages queued for a removed deployment of
+the same name are dropped.
 """
 
 import asyncio
@@ -19,43 +19,43 @@ from node.functions.places import BrokerPlace
 from node.runs.inbox import Inbox
 
 LOOK_EVERY = 1.0
-"""Seconds between looks for a broker that is not there, or a full inbox."""
+"""Seconds between retries while the broker is missing or the inbox is full."""
 KEPT_FOR = 7 * 86_400
-"""Seconds for which a broker keeps messages for a device that is away."""
+"""Seconds for which the broker queues messages for an offline device."""
 
 
 class Listening(Struct, frozen=True, kw_only=True):
-    """One function's ear."""
+    """One function's MQTT subscription."""
 
     client_id: str
     topic: str
     inbox: Inbox
     where: Callable[[], BrokerPlace | str]
-    """Returns where the broker is now, or why it cannot be reached."""
+    """Returns the broker's current address, or why it cannot be reached."""
     route: Callable[[str, int], Endpoint]
     """The egress check, for a broker that the manifest names by host or address."""
     came: Callable[[], None]
     """Called when there is a new message."""
     says: Callable[[str], None]
-    """Called with what is in the way, "" when nothing is."""
+    """Called with an error message, or with "" once it is resolved."""
 
     async def run(self) -> None:
         """Listen until cancelled."""
         while True:
-            found = self.where()
-            if isinstance(found, str):
-                self.says(found)
+            broker = self.where()
+            if isinstance(broker, str):
+                self.says(broker)
             else:
-                await self._listen(found)
+                await self._listen(broker)
             await asyncio.sleep(LOOK_EVERY)
 
-    async def _listen(self, way: BrokerPlace) -> None:
-        """Stay with one broker until it is gone: then it may be elsewhere."""
+    async def _listen(self, address: BrokerPlace) -> None:
+        """Receive from one broker until it disconnects; it may then have moved."""
         settings = Settings(
-            host=way.host,
-            port=way.port,
+            host=address.host,
+            port=address.port,
             # Only a replica of a service that the function may call has a mark.
-            through=Way(*way, route=None if way.mark else self.route),
+            through=Way(*address, route=None if address.mark else self.route),
             client_id=self.client_id,
             clean_start=self.inbox.is_new,
             session_for=KEPT_FOR,
@@ -65,16 +65,16 @@ class Listening(Struct, frozen=True, kw_only=True):
             async for event in broker:
                 match event:
                     case Message():
-                        await self._keep(event)
+                        await self._store(event)
                     case Disconnected():
-                        self.says(f"cannot hear its broker: {event.reason}")
+                        self.says(f"cannot reach its broker: {event.reason}")
                         return
                     case _:
                         self.inbox.open()
                         self.says("")
 
-    async def _keep(self, message: Message) -> None:
-        """Return when a message is on disk; then the broker forgets it."""
+    async def _store(self, message: Message) -> None:
+        """Write a message to disk, retrying until it succeeds."""
         while True:
             try:
                 self.inbox.put(message.topic, message.payload)

@@ -1,4 +1,4 @@
-"""Where the broker of a function is now: a replica, here or at a neighbour."""
+"""Resolves a function's MQTT broker to a replica on this device or a neighbour."""
 
 from collections.abc import Iterable
 from typing import NamedTuple
@@ -9,7 +9,7 @@ from node.network.table import TRIED, Table
 
 
 class BrokerPlace(NamedTuple):
-    """Where a broker is, and the mark that a connection there needs."""
+    """A broker's address, and the firewall mark that a connection to it needs."""
 
     host: str
     port: int
@@ -17,22 +17,22 @@ class BrokerPlace(NamedTuple):
 
 
 def find(
-    source: MessageSource, reached: Iterable[Name], held: Table
+    source: MessageSource, reached: Iterable[Name], table: Table
 ) -> BrokerPlace | str:
-    """Return where to connect, or why that cannot be, as a sentence.
+    """Return the broker's address, or a message that says why it is unavailable.
 
-    ``reached`` is what the function may call, ``held`` what nftables was told.
+    ``reached`` is what the function may call; ``table`` is the current nftables state.
     """
     service = next((e.service for e in reached if e.name == source.host), None)
     if service is None:
         if source.is_address:
             return BrokerPlace(source.host, source.port)
-        return f"may not call {source.host}: write `serves` there, or `calls` here"
+        return f"may not call {source.host}: add `serves` there, or `calls` here"
     if source.port not in {each.port for each in service.serves}:
         return f"{service.name} does not serve port {source.port}"
     key = f"{service.address} . tcp . {source.port} . "
-    for place, value in held.get("replicas", {}).items():
-        if place.startswith(key):
+    for entry, value in table.get("replicas", {}).items():
+        if entry.startswith(key):
             address, _, port = value.partition(" . ")
             return BrokerPlace(address, int(port), TRIED)
-    return f"waits for {service.name}"
+    return f"waiting for {service.name}"

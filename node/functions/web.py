@@ -1,7 +1,7 @@
-"""Takes messages over HTTP, for one function: a POST becomes a run.
+"""The HTTP trigger: each POST to a function's port starts a run.
 
-The standard library's server, in threads of its own: it is there only where a manifest
-asks for it, and costs no device anything otherwise.
+It uses the standard library's threaded server, which is loaded only on devices that
+have such a function.
 """
 
 import socket
@@ -18,39 +18,39 @@ from typing import NamedTuple
 from edge.model import MESSAGE_MAX
 
 CALLERS_MAX = 32
-"""Who calls beside so many others is asked to come again."""
+"""Concurrent requests; further ones get a 503 with Retry-After."""
 READS_WITHIN = 30.0
-"""Seconds of silence in which a caller is given up."""
+"""Seconds of silence after which a connection is closed."""
 LOOK_EVERY = 86_400.0
-"""Seconds; the library's own half second would keep an idle device awake."""
+"""Seconds; the library's default of 0.5 s would keep an idle device awake."""
 DIGITS_MAX = 12
-"""Of a length; nobody writes more for a message that fits."""
+"""The longest Content-Length value that is parsed."""
 AGAIN = "1"
 LATER = "later"
 ATTACH_FILTER, DETACH_FILTER = 26, 27  # SO_ATTACH_FILTER, SO_DETACH_FILTER
 
 
 class Returned(NamedTuple):
-    """What a caller gets."""
+    """The HTTP status and body returned to a function's caller."""
 
     status: int
     content: bytes = b""
 
 
 Serve = Callable[[bytes, bool], Returned]
-"""Gets a message, and whether its sender leaves before the run is over."""
+"""Called with the request body, and whether to respond before the run finishes."""
 
 
 class Door:
-    """One port of this device."""
+    """An HTTP listener on one port, for one function."""
 
     def __init__(
         self, port: int, serve: Serve, *, address: str = "", mark: int = 0
     ) -> None:
-        """Listen at once; raises `OSError` where the port is taken.
+        """Start listening; raises `OSError` if the port is in use.
 
-        With a ``mark``, only callers whose packets the firewall gave it are heard: so
-        nobody is while there are no rules.
+        With ``mark``, only packets that the firewall marked are accepted, so the port
+        is closed while the rules are missing.
         """
         self._server = _Server(address, port, mark)
         self._server.serve = serve
@@ -63,11 +63,11 @@ class Door:
 
     @property
     def port(self) -> int:
-        """Return the port, also where 0 had the kernel choose one."""
+        """Return the bound port, which the kernel chose if 0 was requested."""
         return int(self._server.server_address[1])
 
     def close(self) -> None:
-        """Take no more callers."""
+        """Stop listening."""
         self._server.socket.shutdown(socket.SHUT_RDWR)  # wakes its thread
         self._server.shutdown()
         self._server.server_close()
@@ -86,27 +86,27 @@ class _Server(ThreadingHTTPServer):
         super().__init__((address, port), _Handler)
 
     def get_request(self) -> tuple[socket.socket, object]:
-        """Return a caller; who was let in is answered, whatever becomes of rules."""
-        line, caller = super().get_request()
+        """Accept a connection, and remove its filter so rule changes do not cut it."""
+        connection, caller = super().get_request()
         if self._mark:
-            line.setsockopt(socket.SOL_SOCKET, DETACH_FILTER, 0)
-        return line, caller
+            connection.setsockopt(socket.SOL_SOCKET, DETACH_FILTER, 0)
+        return connection, caller
 
     def server_bind(self) -> None:
-        """Take both kinds of addresses."""
+        """Bind, accepting both IPv4 and IPv6."""
         self.room = threading.Semaphore(CALLERS_MAX)
         if self.address_family == socket.AF_INET6:
             self.socket.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 0)
         if self._mark:
-            _hear_only(self.socket, self._mark)
-        # The library would ask DNS for our name first, and wait for it.
+            _require_mark(self.socket, self._mark)
+        # The library would block on a DNS lookup of this host's name.
         TCPServer.server_bind(self)
         self.server_name, self.server_port = "", self.server_address[1]
 
 
-def _hear_only(listening: socket.socket, mark: int) -> None:
-    """Have the kernel drop every packet for a socket that lacks a mark."""
-    steps = (  # classic BPF: what to do, steps to skip if so and if not, with what
+def _require_mark(listening: socket.socket, mark: int) -> None:
+    """Make the kernel drop all packets for a socket that lack the mark."""
+    steps = (  # classic BPF: opcode, jump if true, jump if false, operand
         (0x20, 0, 0, 0xFFFF_F014),  # load the packet's mark
         (0x15, 0, 1, mark),  # is it this one?
         (0x06, 0, 0, 0xFFFF_FFFF),  # keep all of it
@@ -125,12 +125,12 @@ class _Handler(BaseHTTPRequestHandler):
     protocol_version = "HTTP/1.1"
 
     def handle(self) -> None:
-        """Answer until the caller leaves, which it may at any moment."""
+        """Serve requests until the client disconnects, which it may do at any time."""
         with suppress(OSError):
             super().handle()
 
     def do_POST(self) -> None:
-        """Run the function, and answer with what it says."""
+        """Run the function and send its response."""
         length = self.headers.get("Content-Length", "")
         if not (length.isascii() and length.isdecimal()):
             self._answer(Returned(HTTPStatus.LENGTH_REQUIRED))
@@ -145,7 +145,7 @@ class _Handler(BaseHTTPRequestHandler):
                 self.server.room.release()
 
     def log_message(self, *_: object) -> None:
-        """Say nothing: each run is told of."""
+        """Log nothing; each run has its own event."""
 
     def _run(self, length: int) -> Returned:
         payload = self.rfile.read(length)
