@@ -1,1 +1,1 @@
-"""Open this to change how this device talks with its hub: enrolment, MQTT, HTTPS."""
+"""The device's connection to its hub: enrolment, MQTT, HTTPS and renewal."""

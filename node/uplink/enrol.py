@@ -1,10 +1,13 @@
-"""First contact: from a join file to a member with a certificate.
+"""Enrolment: uses a join file to make the device a member with a certificate.
 
-Each step is idempotent and the order makes an interruption harmless: keys are on disk
-before anyone hears of them; the fleet's trust is accepted by the root's fingerprint in
-the join file, over a connection nobody vouches for; only then is the hub's certificate
-checked, against the CA the root named; the member document comes out the same every
-time; certificate, voucher and member are stored when the hub has accepted.
+Every step is idempotent, and their order makes an interruption harmless:
+
+- The device's keys are on disk before they are sent anywhere.
+- The fleet's trust document is fetched over an unverified connection, and checked
+  against the root fingerprint in the join file.
+- Only then is the hub's certificate verified, against the CA in that document.
+- The member document is the same on every attempt.
+- Certificate, voucher and member are stored once the hub has accepted them.
 """
 
 import re
@@ -34,39 +37,41 @@ from node.uplink.https import HubApi
 OTHER = re.compile(r"[^a-z0-9-]")
 SERIAL = "certificate.serial"
 SERIAL_SKIP = 900
-"""How far to skip when the hub has seen a higher serial (a restored old disk); less
-than what `edge.trust.versions` takes for a jump."""
+"""How far to skip if the hub has seen a higher serial, as after a disk restore.
+
+It stays below what `edge.trust.versions` rejects as a jump.
+"""
 SKIPS = 8
 
 
 def raise_floors(ledger: Ledger, join: JoinFile) -> None:
-    """Let nothing below the join file's floors in, although nothing is held yet."""
+    """Make an empty ledger reject documents older than the join file allows."""
     for stream, low in join.floors.items():
         if ledger.head(stream) is None and low > 1:
             ledger.heads[stream] = Head(counter=(low - 1,), digest="")
 
 
 def name_of(host: str) -> str:
-    """Return the name of a device whose machine is called so, "" if nothing is left.
+    """Derive a node name from a host name; return "" if nothing valid is left.
 
-    What stands before the first dot, in lower case, with hyphens for all that names do
-    not have: ``Store_7.lan`` is ``store-7``.
+    It takes the first label in lower case and replaces invalid characters with hyphens:
+    ``Store_7.lan`` becomes ``store-7``.
     """
     first = host.lower().partition(".")[0]
     return OTHER.sub("-", first)[:LABEL_MAX].strip("-")
 
 
 def enrol(device: Device, join: JoinFile, name: str, hubs: Iterator[str]) -> str:
-    """Try each hub until one lets us in; return its URL.
+    """Try each hub until one accepts the device; return its URL.
 
-    Raises `RequestError` when a hub says no, `Unreachable` when none answered.
+    Raises `RequestError` if a hub refuses, and `Unreachable` if none responds.
     """
     raise_floors(device.ledger, join)
     if not is_name(name):
         problem = f"cannot enrol as {name!r}: a name is {NAME_RULE}"
         raise ConfigError(f"{problem}; choose another with --name")
     if name in NO_DEVICE:
-        problem = f"cannot enrol as {name!r}: brokers take it for the hub"
+        problem = f"cannot enrol as {name!r}: that name is reserved for the hub"
         raise ConfigError(f"{problem}; choose another with --name")
     last: EdgeError = Unreachable("cannot enrol: no hub is known and mDNS found none")
     for url in hubs:
@@ -92,7 +97,7 @@ def _enrol_at(device: Device, join: JoinFile, name: str, url: str) -> None:
 
 
 def _find_trust(device: Device, url: str) -> None:
-    """Fetch trust from whoever is there: a "no" of a stranger's is not the fleet's."""
+    """Fetch trust from an unverified server, whose refusal is not authoritative."""
     try:
         fetch_trust(device, HubApi(url, tls.unverified_context()))
     except (RequestError, WireError) as error:
@@ -100,33 +105,32 @@ def _find_trust(device: Device, url: str) -> None:
 
 
 def forget(path: Path, join: JoinFile | None, ledger: Ledger) -> bool:
-    """Remove the join file of the device's own fleet: it has done its work.
+    """Delete a used join file, unless it is another fleet's; return whether it did.
 
-    Returns whether it did; another fleet's stays. Overwriting first would be theatre:
-    flash writes elsewhere. What makes the file worth little is its voucher, which is
-    narrow and closes.
+    The file is not overwritten first, because flash would write to another block. A
+    leaked file is limited by its voucher's scope and expiry.
 
-    Raises `StoreError` when it cannot be removed.
+    Raises `StoreError` if it cannot be deleted.
     """
     if join is None or (join.fleet, join.root) != (ledger.fleet, ledger.anchor):
         return False
-    secret = path.resolve()  # a link to it gives nothing away
-    if not secret.is_file():  # from a pipe, it is gone already
+    secret = path.resolve()  # delete the target, not a symlink
+    if not secret.is_file():  # a pipe leaves nothing to delete
         return False
     try:
         files.remove(secret)
     except StoreError as error:
-        advice = "remove it yourself: whoever holds this join file can add devices"
+        advice = "remove it yourself: anyone with this join file can add devices"
         raise StoreError(f"{error}; {advice}") from error
     return True
 
 
 def renew(device: Device, url: str, learned: list[bytes]) -> None:
-    """Ask for a new certificate with the device's signing key, however late.
+    """Request a new certificate with the device's signing key, even after expiry.
 
-    The hub may be another by now, or elsewhere: first comes what root said since. A hub
-    that does not know this device takes it back by what let it in. ``learned`` gets the
-    documents that are news; they are not on disk, which the daemon alone writes.
+    Newer trust documents are fetched first, because the hub may have been replaced or
+    moved. A hub that does not know the device gets its enrolment documents. New
+    documents are appended to ``learned`` but not stored: only the daemon writes them.
 
     Raises `RequestError`, `TrustError` or `Unreachable`.
     """
@@ -138,7 +142,7 @@ def renew(device: Device, url: str, learned: list[bytes]) -> None:
             _renew_with(device, hub, member, _next_serial(device.store.folder))
         except RequestError as error:
             if error.reason == "unknown-device":
-                _return(device, hub, member)
+                _rejoin(device, hub, member)
                 return
             if error.reason == "revoked":
                 _learn(device, hub.revocation(), learned)
@@ -150,38 +154,38 @@ def renew(device: Device, url: str, learned: list[bytes]) -> None:
 
 
 def _learn_trust(device: Device, url: str, learned: list[bytes]) -> None:
-    held = device.ledger.trust.version if device.ledger.trust else 0
-    with suppress(RequestError, WireError):  # a stranger, who fails what comes next
-        newer = HubApi(url, tls.unverified_context()).trust(held)
+    current = device.ledger.trust.version if device.ledger.trust else 0
+    with suppress(RequestError, WireError):  # an impostor fails the next step anyway
+        newer = HubApi(url, tls.unverified_context()).trust(current)
         _learn(device, newer, learned)
 
 
-def _learn(device: Device, found: Iterable[bytes], learned: list[bytes]) -> None:
-    """Believe what counts, for as long as this process runs."""
-    for data in found:
+def _learn(device: Device, fetched: Iterable[bytes], learned: list[bytes]) -> None:
+    """Record the valid documents in the ledger, in memory only."""
+    for data in fetched:
         verdict = judge(data, device.ledger, device.clock())
         if isinstance(verdict, Accepted):
             device.ledger.record(verdict)
             learned.append(data)
 
 
-def _return(device: Device, hub: HubApi, member: Member) -> None:
-    """Come back to a hub that lost its memory, or was begun anew with the same root.
+def _rejoin(device: Device, hub: HubApi, member: Member) -> None:
+    """Rejoin a hub that lost its database, or was recreated with the same root key.
 
-    The join token may have closed since: the certificate says that we joined in time.
+    The join token may have expired; the old certificate proves that we joined in time.
     """
     store, streams = device.store, (f"voucher/{member.voucher}", member.stream)
     documents = [data for stream in streams for data in store.envelopes(stream)]
-    held = files.read(device.certificate, at_most=tls.CERTIFICATE_MAX)
-    shown = sealing.to_text(tls.der(held)) if held else ""
-    _keep_certificate(device, hub.submit(*documents, certificate=shown))
+    pem = files.read(device.certificate, at_most=tls.CERTIFICATE_MAX)
+    proof = sealing.to_text(tls.der(pem)) if pem else ""
+    _keep_certificate(device, hub.submit(*documents, certificate=proof))
 
 
 def fetch_trust(device: Device, hub: HubApi) -> None:
-    """Take over the newest trust; raise `TrustError` when none leads to the anchor."""
-    held = device.ledger.trust.version if device.ledger.trust else 0
-    problem = f"cannot trust {hub.url}: it knows no trust document"
-    for data in hub.trust(held):
+    """Fetch the newest trust; raise `TrustError` if it does not chain to the root."""
+    current = device.ledger.trust.version if device.ledger.trust else 0
+    problem = f"cannot trust {hub.url}: it has no trust document"
+    for data in hub.trust(current):
         verdict = judge(data, device.ledger, device.clock())
         if isinstance(verdict, Refused):
             problem = f"cannot trust {hub.url}: {verdict.problem}"
@@ -194,16 +198,17 @@ def fetch_trust(device: Device, hub: HubApi) -> None:
 def _verified(device: Device, url: str) -> HubApi:
     trust = device.ledger.trust
     if trust is None or not trust.ca:
-        raise TrustError("not-authorised", f"cannot trust {url}: root named no CA yet")
+        raise TrustError(
+            "not-authorised", f"cannot trust {url}: the root key has not named a CA yet"
+        )
     context = tls.client_context(trust.ca.encode())
-    return HubApi(url, context, device.judge_peer, _named(url, trust))
+    return HubApi(url, context, device.judge_peer, _expected_name(url, trust))
 
 
-def _named(url: str, trust: Trust) -> str:
-    """Return whose certificate counts there: a hub's that root named, in any case.
+def _expected_name(url: str, trust: Trust) -> str:
+    """Return the host name that the certificate must have: always a trusted hub's.
 
-    Behind another address is a neighbour that passes us on, or an address of the hub
-    that only this network knows.
+    Any other URL is a neighbour's hub proxy, or an address local to this network.
     """
     hosts = [urlsplit(hub.url).hostname or "" for hub in trust.hubs]
     own = urlsplit(url).hostname or ""
@@ -213,8 +218,10 @@ def _named(url: str, trust: Trust) -> str:
 def _voucher(device: Device, join: JoinFile) -> Accepted | Known:
     verdict = judge(join.voucher, device.ledger, device.clock())
     if isinstance(verdict, Refused) or not isinstance(verdict.document, Voucher):
-        said = verdict.problem if isinstance(verdict, Refused) else "it is no voucher"
-        raise TrustError("unknown-voucher", f"cannot use the join file: {said}")
+        problem = (
+            verdict.problem if isinstance(verdict, Refused) else "it has no voucher"
+        )
+        raise TrustError("unknown-voucher", f"cannot use the join file: {problem}")
     return verdict
 
 

@@ -1,6 +1,6 @@
-"""Where a hub may be found: what was set, what the join file or root says, mDNS.
+"""Hub discovery: from the settings, the join file, the trust document or mDNS.
 
-Only places to try: whoever answers must prove itself by signatures and certificate.
+The results are only candidates; a hub must still present valid signatures and TLS.
 """
 
 import asyncio
@@ -20,16 +20,16 @@ BROWSE_FOR = 4.0
 
 
 def known(setting: str, join: Iterable[str], ledger: Ledger) -> tuple[str, ...]:
-    """Return the addresses that are known without asking anyone, best first."""
+    """Return the hub URLs that need no discovery, best first."""
     trusted = ledger.trust.hubs if ledger.trust else ()
-    found = [setting, *join, *(hub.url for hub in trusted)]
-    return tuple(dict.fromkeys(url for url in found if url))
+    urls = [setting, *join, *(hub.url for hub in trusted)]
+    return tuple(dict.fromkeys(url for url in urls if url))
 
 
 def remember(folder: Path, url: str, ledger: Ledger) -> None:
-    """Note who let a device in, if that was a neighbour who passed it on.
+    """Save the neighbour whose hub proxy was used to enrol, if any.
 
-    It is the only one that a newcomer knows. Raises `StoreError`.
+    A new device knows no other neighbour yet. Raises `StoreError`.
     """
     trusted = ledger.trust.hubs if ledger.trust else ()
     hosts = {urlsplit(hub.url).hostname for hub in trusted}
@@ -39,16 +39,15 @@ def remember(folder: Path, url: str, ledger: Ledger) -> None:
 
 
 def remembered(folder: Path) -> tuple[tuple[str, int], ...]:
-    """Return where that neighbour passes others on to the broker, if there is one."""
+    """Return the broker proxy address of the saved neighbour, if there is one."""
     host, _, port = (files.read(folder / PASSED_ON, at_most=300) or b"").partition(b" ")
     return ((host.decode(), int(port) + 1),) if port.isdigit() else ()
 
 
 def candidates(fleet: str, addresses: Iterable[str]) -> Iterator[str]:
-    """Yield known addresses, and then, only if none of them did, what mDNS finds.
+    """Yield the known URLs, then the hubs that mDNS finds.
 
-    Each is a sign of life: a list of hubs that are gone takes longer than a supervisor
-    waits for one.
+    The systemd watchdog is pinged for each, because a list of dead hubs takes long.
     """
     for url in addresses:
         systemd.tell("WATCHDOG=1")

@@ -1,8 +1,8 @@
-"""This device's end of the broker: what arrives goes to the agent, reports go out.
+"""The device's MQTT connection: passes documents to the agent and sends reports.
 
-The link holds nothing that matters: a report is made anew from what is true when it can
-be sent, events wait in the journal, and everything that arrives is judged before it
-counts. A broker that is away only means that the hub learns later.
+The connection holds no important state. Reports are rebuilt when they can be sent,
+events wait in the event log, and all incoming documents are verified. While the broker
+is unreachable, the hub only learns of changes later.
 """
 
 import asyncio
@@ -37,23 +37,25 @@ BROKER_PORT = 8883
 SETTINGS_AGAIN = 10.0
 """Seconds until the certificate and the hub's address are read again."""
 LOST_FOR = 15.0
-"""Seconds without the broker, by one way, until another one is tried."""
+"""Seconds without a connection before another route to the broker is tried."""
 DIRECT_AGAIN = 3600.0
-"""Seconds until a device that is passed on tries whether it needs that still."""
+"""Seconds after which a device that uses a hub proxy tries to connect directly."""
 LEAVE_WITHIN = 2.0
-"""Seconds that a stop waits for the broker; the last will says the same later."""
+"""Seconds to wait for the broker at shutdown; the MQTT last will is the fallback."""
 EVENTS_AT_ONCE = 100
-"""Events sent after a reconnect before the next report has its turn."""
+"""Events sent after a reconnect before the next report goes out."""
 NOTICE_WITHIN = 10.0
-"""Seconds from a hub's first document until it is taken for one of the first release,
-which never says what it reads. Others say so first of all; this is for slow lines."""
+"""Seconds to wait for a hub's schema notice after its first document.
+
+Later hubs send it first, so one that sends none must be of the first release.
+"""
 
 
 class StateListener(Protocol):
-    """Hears whether the broker can be reached."""
+    """Called when the broker connection goes up or down."""
 
     def __call__(self, *, is_connected: bool, is_passed_on: bool) -> None:
-        """Take it in."""
+        """Receive the new state; ``is_passed_on`` means through a hub proxy."""
 
 
 class Link(Struct, kw_only=True):
@@ -63,59 +65,60 @@ class Link(Struct, kw_only=True):
     pace: Pace
     bell: Bell
     told: asyncio.Event
-    """Set when the hub should hear what is held now."""
+    """Set when a new report should be sent to the hub."""
     rng: Random
     on_mesh: Callable[[bytes], None]
-    """Given the mesh datagrams that neighbours left for us at the broker."""
+    """Receives mesh datagrams that neighbours sent through the broker."""
     on_call: Callable[[bytes], None]
-    """Given what operators say to this device, sealed."""
+    """Receives operators' encrypted remote calls."""
     on_work: Callable[[], None]
-    """Called when there may soon be work for containers."""
+    """Called when a deploy is probably about to arrive."""
     on_state: StateListener
-    """Called when the connection came or went."""
+    """Called when the connection goes up or down."""
     ways: Callable[[], Sequence[tuple[str, int]]] = tuple
-    """Returns neighbours that reach the broker, and would pass us on to it."""
+    """Returns the addresses of neighbours that can proxy to the broker."""
     state: str = "not connected yet"
     refused: asyncio.Event = field(default_factory=asyncio.Event)
     """Set while the broker refuses us: the certificate may have to be renewed."""
     fresh: asyncio.Event = field(default_factory=asyncio.Event)
-    """Set on every new connection: what was told before may be lost."""
+    """Set on every new connection, because earlier messages may be lost."""
     behind: int = 0
-    """The start of this daemon that the hub knows of and our restored disk does not."""
+    """The hub's last boot number for this device, if a restored disk is behind it."""
     clock_offset: float | None = None
-    """Seconds the hub's clock was ahead of ours when it last said so."""
+    """Seconds that the hub's clock was ahead of ours at its last beacon."""
     notice_within: float = NOTICE_WITHIN
     _renewed: asyncio.Event = field(default_factory=asyncio.Event)
-    """Set when there is a certificate for who could not connect without."""
+    """Set when a new certificate allows another connection attempt."""
     _asked: tuple[str, ...] = ()
-    """Streams the hub lost and asked for."""
+    """Streams that the hub lost and has requested."""
     _reads: schemas.Notice = field(
         default_factory=lambda: schemas.Notice(
             schema=schemas.FIRST, hub=schemas.newest()
         )
     )
-    """Which schema numbers are read: by all as the hub said on this connection, by the
-    hub as it said last."""
+    """The schema versions that the fleet (on this connection) and the hub can read."""
     _reads_parts: bool | None = None
-    """Whether the hub reads the parts of events; None until this connection showed it.
-    A report is made anew, but an event is told once: so long it waits."""
+    """Whether the hub accepts structured event fields; None until that is known.
+
+    Events wait until then, because unlike reports they are sent only once.
+    """
     _notice_due: asyncio.TimerHandle | None = None
     _broker: Broker | None = None
     _trust: int = 0
-    """The version of the trust document the connection was made by."""
-    _way: tuple[str, int] | None = None
-    """The neighbour that passes us on, None while we need none."""
+    """The version of the trust document used for this connection."""
+    _proxy: tuple[str, int] | None = None
+    """The neighbour used as a hub proxy; None for a direct connection."""
     _tried: int = 0
-    """How many neighbours were."""
+    """How many proxies have been tried."""
     _since: float = 0.0
-    """When the connection came or went, or another way to it was tried."""
+    """When the connection last went up or down, or changed its route."""
 
     @property
     def address(self) -> str:
-        """Return this device's own address on the way to the broker, "" for none.
+        """Return this device's address on the route to the broker, or "".
 
-        Its IPv4 address there if it has one: neighbours of the first release need it.
-        Where the broker is on this very machine, the one that others reach.
+        IPv4 is preferred, because first-release neighbours need it. If the broker is on
+        this machine, an externally reachable address is returned.
         """
         own = self._broker.own_address if self._broker is not None else ""
         is_plain = not own or (":" not in own and addresses.is_usable(own))
@@ -128,14 +131,14 @@ class Link(Struct, kw_only=True):
 
     @property
     def passed_on_at(self) -> str:
-        """Return where a neighbour passes us on to the hub, "" while none has to."""
-        if self._way is None:
+        """Return the HTTPS URL of the hub proxy in use, or "" if there is none."""
+        if self._proxy is None:
             return ""
-        host, port = self._way
+        host, port = self._proxy
         return f"https://{f'[{host}]' if ':' in host else host}:{port - 1}"
 
     async def run(self) -> None:
-        """Serve the connection until cancelled; without one, work goes on."""
+        """Maintain the connection until cancelled; containers do not depend on it."""
         self._since = asyncio.get_running_loop().time()
         while True:
             try:
@@ -149,7 +152,7 @@ class Link(Struct, kw_only=True):
                 await self._serve(settings)
 
     async def _try_again(self) -> None:
-        """Wait until what was missing may be there."""
+        """Wait for a new certificate, or until the next retry."""
         with suppress(TimeoutError):
             async with asyncio.timeout(SETTINGS_AGAIN):
                 await self._renewed.wait()
@@ -158,25 +161,27 @@ class Link(Struct, kw_only=True):
     async def _serve(self, settings: connection.Settings) -> None:
         async with Broker(settings, rng=self.rng) as broker:
             self._broker = broker
-            heard = topics.for_node(self._fleet, self._name)
+            subscribed = topics.for_node(self._fleet, self._name)
             if not self.pace.hears_beacons:
-                heard = tuple(e for e in heard if e != topics.beacon(self._fleet))
-            await broker.subscribe(*heard)
+                subscribed = tuple(
+                    e for e in subscribed if e != topics.beacon(self._fleet)
+                )
+            await broker.subscribe(*subscribed)
             async for event in broker:
-                self._take(event)
+                self._on_event(event)
 
     def settings(self) -> connection.Settings:
-        """Return how to connect, from the newest trust and certificate."""
+        """Return the connection settings, from the newest trust and certificate."""
         device, trust = self.agent.device, self.agent.ledger.trust
         if trust is None or not trust.hubs:
-            raise ConfigError("cannot connect: root named no hub yet")
+            raise ConfigError("cannot connect: the root key has not named a hub yet")
         self._trust = trust.version
         parts = urlsplit(trust.hubs[0].broker)
         certificate = device.certificate.read_bytes()
         return connection.Settings(
             host=parts.hostname or "",
             port=parts.port or BROKER_PORT,
-            through=self._way,
+            through=self._proxy,
             client_id=device.name,
             tls=tls.device_context(trust.ca.encode(), certificate, device.identity.tls),
             judge=device.judge_peer,
@@ -186,10 +191,9 @@ class Link(Struct, kw_only=True):
 
     @property
     def is_outdated(self) -> bool:
-        """Return whether root named another hub since we connected, or to try anew.
+        """Return whether the trust document changed, or another route should be tried.
 
-        Without a broker for a while, a neighbour may reach it: each gets its turn, and
-        the direct way before it.
+        While the broker is unreachable, direct attempts alternate with each proxy.
         """
         trust = self.agent.ledger.trust
         is_newer = trust is not None and trust.version != self._trust
@@ -199,15 +203,15 @@ class Link(Struct, kw_only=True):
     def _is_stuck(self) -> bool:
         waited = asyncio.get_running_loop().time() - self._since
         if self.is_connected:
-            return self._way is not None and waited > DIRECT_AGAIN
-        return waited > LOST_FOR and bool(self._way or self.ways())
+            return self._proxy is not None and waited > DIRECT_AGAIN
+        return waited > LOST_FOR and bool(self._proxy or self.ways())
 
-    def _choose_way(self) -> None:
-        """Go directly after each neighbour, and by the next neighbour after that."""
+    def _choose_route(self) -> None:
+        """Alternate between the direct route and the next neighbour's proxy."""
         if self._is_stuck:
-            ways = self.ways()
-            is_direct_due = self._way is not None or not ways
-            self._way = None if is_direct_due else ways[self._tried % len(ways)]
+            proxies = self.ways()
+            is_direct_due = self._proxy is not None or not proxies
+            self._proxy = None if is_direct_due else proxies[self._tried % len(proxies)]
             self._tried += not is_direct_due
             self._since = asyncio.get_running_loop().time()
 
@@ -220,7 +224,7 @@ class Link(Struct, kw_only=True):
         if self._broker is None:
             self._renewed.set()
             return
-        self._choose_way()
+        self._choose_route()
         try:
             settings = self.settings()
         except (EdgeError, OSError) as error:
@@ -232,17 +236,17 @@ class Link(Struct, kw_only=True):
 
     async def send_report(self, report: Report) -> bool:
         """Sign and publish what the hub can read; return whether the broker has it."""
-        report = replace(report, passed_on=self._way is not None)
-        told = schemas.told(report, self._reads)
-        data = documents.sign(told, self.agent.device.identity.sign)
+        report = replace(report, passed_on=self._proxy is not None)
+        compatible = schemas.told(report, self._reads)
+        data = documents.sign(compatible, self.agent.device.identity.sign)
         return await self._publish(
             topics.report(self._fleet, self._name), data, retain=True
         )
 
     async def send_telemetry(self, leaf: str, payload: bytes) -> bool:
-        """Publish figures; return whether they need not be kept for later.
+        """Publish metrics; return False if they should be buffered for later.
 
-        A broker that refuses them is of an older hub, and will not want them later.
+        A broker that refuses them belongs to an older hub, so they are dropped.
         """
         if self._broker is None:
             return False
@@ -250,25 +254,25 @@ class Link(Struct, kw_only=True):
         return await self._broker.publish(topic, payload) is not Delivery.OFFLINE
 
     async def greet(self) -> None:
-        """Say that we are here, and what happened while nobody listened."""
+        """Publish the online status, and the events logged while offline."""
         await self._publish(self._status, _state("online"), retain=True)
         await self.send_events()
 
     async def send_events(self) -> None:
-        """Send what the hub was not told yet, oldest first, as it reads it."""
+        """Send unsent events, oldest first, in the format that the hub accepts."""
         journal = self.agent.journal
         topic = topics.event(self._fleet, self._name)
         for event in journal.unsent()[:EVENTS_AT_ONCE]:
             if self._reads_parts is None:
                 return
             now = self.agent.device.clock()
-            told = outgoing(event, now, with_parts=self._reads_parts)
-            if not await self._publish(topic, parts.encode(told), retain=False):
+            message = outgoing(event, now, with_parts=self._reads_parts)
+            if not await self._publish(topic, parts.encode(message), retain=False):
                 return
             journal.mark_sent(event.seq)
 
     async def hand_in(self) -> None:
-        """Give the hub what it asked for; a message that got lost is asked for anew."""
+        """Send the documents that the hub lost; it asks again if a message is lost."""
         streams, self._asked = self._asked, ()
         store, heads = self.agent.device.store, self.agent.ledger.heads
         topic = topics.documents(self._fleet, self._name)
@@ -277,50 +281,50 @@ class Link(Struct, kw_only=True):
                 self._asked = streams
                 return
         if streams:
-            text = f"handed in what it lost of {len(streams)} streams"
+            text = f"resent {len(streams)} document streams that the hub had lost"
             self.agent.tell("recovery", "hub", text)
 
     async def pass_on(self, topic: str, datagram: bytes) -> bool:
-        """Publish a mesh datagram: once, and kept for nobody."""
+        """Publish a mesh datagram, with QoS 0 and not retained."""
         if self._broker is None or not self._broker.is_connected:
             return False
         return bool(await self._broker.publish(topic, datagram, qos=0))
 
     async def answer(self, frame: bytes) -> bool:
-        """Publish a part of a call with an operator."""
+        """Publish one frame of a remote call to the operator."""
         topic = topics.answer(self._fleet, self._name)
         return await self._publish(topic, frame, retain=False)
 
     async def leave(self) -> None:
-        """Say goodbye, so that dashboards need not wait for the last will."""
+        """Publish the offline status, so dashboards need not wait for the last will."""
         with suppress(TimeoutError):
             async with asyncio.timeout(LEAVE_WITHIN):
                 await self._publish(self._status, _state("offline"), retain=True)
 
-    def _take(self, event: Connected | Disconnected | Message) -> None:
+    def _on_event(self, event: Connected | Disconnected | Message) -> None:
         match event:
             case Connected():
                 self.state = "connected"
-                if self._way is not None:
-                    self.state += f", passed on by a neighbour at {self._way[0]}"
+                if self._proxy is not None:
+                    self.state += f" through a neighbour at {self._proxy[0]}"
                 self._since = asyncio.get_running_loop().time()
                 self.refused.clear()
                 self.fresh.set()
-                is_passed_on = self._way is not None
-                self.on_state(is_connected=True, is_passed_on=is_passed_on)
+                is_proxied = self._proxy is not None
+                self.on_state(is_connected=True, is_passed_on=is_proxied)
             case Disconnected():
                 self.state = event.reason
                 self._since = asyncio.get_running_loop().time()
                 self._reads = replace(self._reads, schema=schemas.FIRST)
                 self._settle_events(reads_parts=None)
-                self.told.set()  # whoever asks this device should hear of it
+                self.told.set()  # update the status file
                 self.on_state(is_connected=False, is_passed_on=False)
                 if event.is_refusal:
                     self.refused.set()
             case Message():
-                self._hear(event)
+                self._on_message(event)
 
-    def _hear(self, message: Message) -> None:
+    def _on_message(self, message: Message) -> None:
         if "/mesh/" in message.topic:
             self.on_mesh(message.payload)
         elif message.topic == topics.call(self._fleet, self._name):
@@ -337,7 +341,7 @@ class Link(Struct, kw_only=True):
             self._take_notice(message.payload)
         else:
             self._expect_notice()
-            if message.topic in self._work:
+            if message.topic in self._deploy_topics:
                 self.on_work()
             self.learn(message.payload)
             if message.topic == topics.beacon(self._fleet) and not message.retain:
@@ -346,18 +350,18 @@ class Link(Struct, kw_only=True):
     def _take_notice(self, payload: bytes) -> None:
         before, self._reads = self._reads, schemas.noticed(payload)
         if before != self._reads:
-            self.told.set()  # the last report said too much, or not all
+            self.told.set()  # the last report used the wrong schema
         self._settle_events(reads_parts=self._reads.hub > schemas.FIRST)
 
     def _expect_notice(self) -> None:
-        """Give a hub that was heard its time to say what it reads."""
+        """Start the timeout for the hub's schema notice."""
         if self._reads_parts is None and self._notice_due is None:
             self._notice_due = asyncio.get_running_loop().call_later(
                 self.notice_within, lambda: self._settle_events(reads_parts=False)
             )
 
     def _settle_events(self, *, reads_parts: bool | None) -> None:
-        """Remember how events are told from now on, and let go those that waited."""
+        """Set the event format, and release the events that were waiting for it."""
         if self._notice_due is not None:
             self._notice_due.cancel()
         if self._reads_parts is None and self.agent.journal.unsent():
@@ -370,14 +374,14 @@ class Link(Struct, kw_only=True):
             self.clock_offset = beacon.at - self.agent.device.clock()
 
     def learn(self, bundle: bytes) -> None:
-        """Take in documents, whoever brought them."""
+        """Pass a bundle of documents from any source to the agent."""
         newest = self.agent.journal.newest
-        is_news = self.agent.receive(bundle)
-        if is_news:
+        has_changed = self.agent.receive(bundle)
+        if has_changed:
             self.bell.look()
             self.bell.site.set()
-        if is_news or self.agent.journal.newest > newest:
-            self.told.set()  # a refusal is worth telling as well
+        if has_changed or self.agent.journal.newest > newest:
+            self.told.set()  # refusals are reported too
 
     async def _publish(self, topic: str, payload: bytes, *, retain: bool) -> bool:
         if self._broker is None or not self._broker.is_connected:
@@ -393,8 +397,8 @@ class Link(Struct, kw_only=True):
         return NodeName(self.agent.device.name)
 
     @property
-    def _work(self) -> tuple[str, str]:
-        """Return the topics of what runs here; either may come first."""
+    def _deploy_topics(self) -> tuple[str, str]:
+        """Return the two topics that announce a deploy; either may come first."""
         fleet, name = self._fleet, self._name
         return topics.plan(fleet, name), topics.desired(fleet, name)
 
@@ -403,5 +407,5 @@ class Link(Struct, kw_only=True):
         return topics.status(self._fleet, self._name)
 
 
-def _state(word: State) -> bytes:
-    return msgspec.json.encode(NodeStatus(state=word))
+def _state(state: State) -> bytes:
+    return msgspec.json.encode(NodeStatus(state=state))

@@ -1,7 +1,7 @@
-"""What `edge-node renew` learned, on its way to the daemon.
+"""A spool file that passes documents from `edge-node renew` to the daemon.
 
-The daemon alone writes what this device believes. Whoever asked a hub beside it leaves
-the documents in the run folder; the daemon judges them like any others.
+Only the daemon writes the state folder. The renew process leaves fetched documents in
+the run folder, and the daemon verifies them like any others.
 """
 
 from collections.abc import Sequence
@@ -15,20 +15,20 @@ NEWS = "learned.json"
 
 
 def leave(run: Path, documents: Sequence[bytes]) -> None:
-    """Leave documents for the daemon; without its folder nobody needs them."""
+    """Spool documents for the daemon; do nothing if its run folder is missing."""
     if documents and run.is_dir():
-        with suppress(StoreError):  # they are asked for again
+        with suppress(StoreError):  # they will be fetched again
             files.write(run / NEWS, envelope.bundle(documents))
 
 
 def take(run: Path) -> bytes:
-    """Return the bundle that was left, once; b"" for none."""
+    """Return and delete the spooled bundle; b"" if there is none."""
     path = run / NEWS
     if not path.exists():
         return b""
     try:
-        found = files.read(path, at_most=envelope.BUNDLE_MAX) or b""
+        bundle = files.read(path, at_most=envelope.BUNDLE_MAX) or b""
         files.remove(path)
     except StoreError:
         return b""
-    return found
+    return bundle

@@ -1,8 +1,8 @@
-"""Passes on connections of neighbours that do not reach the hub themselves.
+"""A TCP proxy to the hub and broker, for neighbours that cannot reach them.
 
-On TCP the mesh's port leads to the hub, and the one above it to the broker: to nobody
-else, whoever asks. Both ends encrypt what passes, so nothing is read here, and a hub's
-certificate still has to be that of the hub which root named.
+The mesh's port number forwards to the hub, and the next port to the broker; no other
+destination is possible. TLS is end to end, so the proxy sees no content, and the client
+still verifies the hub's certificate.
 """
 
 import asyncio
@@ -18,26 +18,26 @@ from node.desired.agent import Agent
 from node.uplink import https, link
 
 AT_ONCE = 128
-"""Connections: two of each neighbour, where a site lost all ways out but ours."""
+"""Two per neighbour, for a site in which only this device has an uplink."""
 CONNECT_WITHIN = 5.0  # seconds
 PIECE = 64 * 1024  # bytes
 Target = Callable[[HubSite], tuple[str, int]]
 
 
 class Passage(Struct, kw_only=True):
-    """This device's part in it."""
+    """Forwards neighbours' TCP connections to the hub and the broker."""
 
     agent: Agent
     port: int
-    _busy: int = 0
+    _connections: int = 0
 
     async def run(self) -> None:
-        """Serve until cancelled; where a port is taken, nobody is passed on."""
+        """Serve until cancelled; if a port is in use, log a warning and stop."""
         try:
             hub = await self._listen(_hub, self.port)
             broker = await self._listen(_broker, self.port + 1)
         except OSError as error:
-            problem = f"cannot pass neighbours on to the hub: {error}"
+            problem = f"cannot proxy neighbours to the hub: {error}"
             self.agent.tell("weak", "network", problem)
             return
         async with hub, broker:
@@ -48,42 +48,44 @@ class Passage(Struct, kw_only=True):
             reader: asyncio.StreamReader, writer: asyncio.StreamWriter
         ) -> None:
             with suppress(OSError):  # TimeoutError is one
-                await self._pass_on(reader, writer, target)
+                await self._forward(reader, writer, target)
             writer.close()
 
         return await asyncio.start_server(serve, port=port)
 
-    async def _pass_on(
+    async def _forward(
         self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, target: Target
     ) -> None:
         """Connect to the hub and pass bytes both ways until either side ends."""
         trust = self.agent.ledger.trust
-        if trust is None or not trust.hubs or self._busy >= AT_ONCE:
+        if trust is None or not trust.hubs or self._connections >= AT_ONCE:
             return
-        self._busy += 1
+        self._connections += 1
         try:
             async with asyncio.timeout(CONNECT_WITHIN):
-                there, back = await asyncio.open_connection(*target(trust.hubs[0]))
-            for each in (writer, back):
+                hub_reader, hub_writer = await asyncio.open_connection(
+                    *target(trust.hubs[0])
+                )
+            for each in (writer, hub_writer):
                 plain = each.get_extra_info("socket")
                 plain.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
             try:
                 async with asyncio.TaskGroup() as both:
-                    both.create_task(_copy(reader, back))
-                    both.create_task(_copy(there, writer))
+                    both.create_task(_copy(reader, hub_writer))
+                    both.create_task(_copy(hub_reader, writer))
             except* (OSError, EOFError):
                 pass
             finally:
-                back.close()
+                hub_writer.close()
         finally:
-            self._busy -= 1
+            self._connections -= 1
 
 
 async def _copy(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-    while piece := await reader.read(PIECE):
-        writer.write(piece)
+    while chunk := await reader.read(PIECE):
+        writer.write(chunk)
         await writer.drain()
-    raise EOFError("one side ended, and the other one has no use for half of it")
+    raise EOFError("one side closed the connection")
 
 
 def _hub(site: HubSite) -> tuple[str, int]:

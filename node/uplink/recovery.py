@@ -1,7 +1,7 @@
-"""What a hub restored from an old backup lost, and this device still has.
+"""Hub recovery: resends documents that a hub lost by restoring an old backup.
 
-The question is a hint from whoever may write at the broker: it chooses among documents
-that every hub of this fleet may read, and is answered to the hub alone.
+The request is unsigned, so any broker client could send it. That is safe: it only
+selects documents that any hub of the fleet may read, and they go only to the hub.
 """
 
 from collections.abc import Callable, Container, Iterable, Iterator
@@ -12,30 +12,30 @@ from edge import envelope
 from edge.mqtt.messages import Question
 from edge.trust.versions import JUMP_MAX
 
-STREAMS_MAX = 256  # of one question
+STREAMS_MAX = 256  # per request
 BUDGET = envelope.BUNDLE_MAX - 8 * 1024
 COUNT_MAX = min(envelope.BUNDLE_COUNT_MAX, envelope.BUNDLE_SIGNATURES_MAX // 4)
-"""Documents in one message: of up to four signatures each, in the mean."""
+"""Documents per message, assuming at most four signatures each on average."""
 COMMA = 1
 
 
 def asked(payload: bytes) -> tuple[str, ...]:
-    """Return the streams a question names; none when it is none."""
+    """Return the streams that a request names; none if it is malformed."""
     return tuple(dict.fromkeys(_read(payload).streams[:STREAMS_MAX]))
 
 
 def behind(payload: bytes) -> int:
-    """Return the start that this device has to number its next one behind, 0 for none.
+    """Return the hub's last boot number for this device, or 0 if it sent none.
 
-    Its disk was restored, and the hub remembers more than that. No honest device starts
-    as often as `JUMP_MAX`: a hub that says so would use up the numbers there are.
+    The hub sends it if the device's disk was restored. A value of `JUMP_MAX` or more is
+    ignored, so that a malicious hub cannot exhaust the counter.
     """
     number = _read(payload).behind
     return number if 0 < number < JUMP_MAX else 0
 
 
 def has_notice(payload: bytes) -> bool:
-    """Return whether a question also says which schema numbers are read."""
+    """Return whether a request also states which schema versions are readable."""
     return _read(payload).schema > 0
 
 
@@ -48,17 +48,19 @@ def _read(payload: bytes) -> Question:
 
 def bundles(
     streams: Iterable[str],
-    held: Container[str],
+    stored: Container[str],
     envelopes: Callable[[str], tuple[bytes, ...]],
 ) -> Iterator[bytes]:
-    """Yield the messages that hand in what is held of these streams, in their order."""
+    """Yield bundles with the stored documents of these streams, in order."""
     packed: list[bytes] = []
     size = 0
-    for each in (e for stream in streams if stream in held for e in envelopes(stream)):
-        if packed and (size + len(each) > BUDGET or len(packed) >= COUNT_MAX):
+    for document in (
+        e for stream in streams if stream in stored for e in envelopes(stream)
+    ):
+        if packed and (size + len(document) > BUDGET or len(packed) >= COUNT_MAX):
             yield envelope.bundle(packed)
             packed, size = [], 0
-        packed.append(each)
-        size += len(each) + COMMA
+        packed.append(document)
+        size += len(document) + COMMA
     if packed:
         yield envelope.bundle(packed)

@@ -1,11 +1,11 @@
-"""Keeps this device's certificate fresh: at two thirds of its life, and however late.
+"""Certificate renewal: at two thirds of its lifetime, and also after expiry.
 
-A broker that refuses us may see a certificate that ended while our own clock says 1970,
-so a refusal is a reason to ask as well. The hub answers the device's signing key and
-hands out what it issued before while that is young: asking once too often is harmless.
+A refusal by the broker also triggers renewal, because the certificate may have expired
+while our clock says 1970. The hub authenticates the device's signing key and returns a
+recent certificate unchanged, so an extra request is harmless.
 
-A broker that does not answer may be somewhere else by now: whoever renews asks on the
-LAN as well, and learns from any hub of this fleet what root said since.
+So does a silent broker, which may have moved: renewal also searches the LAN, and
+fetches newer trust documents from any hub of the fleet.
 """
 
 import asyncio
@@ -20,24 +20,23 @@ from node.settings import Settings
 from node.uplink.link import Link
 
 RENEW_AT = 2 / 3
-"""Part of a certificate's life after which it is renewed."""
+"""The fraction of a certificate's lifetime after which it is renewed."""
 LOOK_EVERY = 3600.0
-"""Seconds between looks at the certificate's dates."""
+"""Seconds between checks of the certificate's dates."""
 LOST_AFTER = 60.0
-"""Seconds without the broker after which it is looked for; a hub restarts in two."""
+"""Seconds without the broker before searching for it; a hub restart takes two."""
 REFUSED_AGAIN = 15.0
-"""Seconds until the next try while the broker refuses us; doubled each time, because
-what it refuses may be the device and not its certificate."""
+"""Seconds before a retry; doubles, as the device itself may be what is refused."""
 
 
 class Renewal(Struct, kw_only=True):
-    """The task that renews; the connection comes back with the new certificate."""
+    """Renews the device's certificate, and reconnects with the new one."""
 
     agent: Agent
     link: Link
     settings: Settings
     _is_lost: bool = False
-    """Whether the broker did not answer for a while."""
+    """Whether the broker has been unreachable for a while."""
 
     async def run(self) -> None:
         """Renew whenever it is due, until cancelled."""
@@ -56,7 +55,7 @@ class Renewal(Struct, kw_only=True):
                 self._is_lost = False
 
     async def _wait(self) -> None:
-        """Return after an hour, when the broker refuses us, or is gone for a while."""
+        """Wait an hour, or until the broker refuses us or stays unreachable."""
         for _ in range(round(LOOK_EVERY / LOST_AFTER)):
             was_connected = self.link.is_connected
             await self._refused_or(LOST_AFTER)
@@ -71,29 +70,29 @@ class Renewal(Struct, kw_only=True):
         except (EdgeError, OSError):
             return True
         now = max(device.clock(), device.ledger.floor)
-        life = valid.not_after - valid.not_before
-        return now >= valid.not_before + RENEW_AT * life
+        lifetime = valid.not_after - valid.not_before
+        return now >= valid.not_before + RENEW_AT * lifetime
 
     async def _renew(self) -> None:
-        """Renew in a process of its own: its imports leave with it."""
+        """Renew in a subprocess, so that its imports do not stay in memory."""
         before = self._certificate()
-        words = [sys.executable, "-Pm", "node.cli", "renew"]
+        command = [sys.executable, "-Pm", "node.cli", "renew"]
         hub = self.link.passed_on_at or self.settings.hub
-        words += ["--state", str(self.settings.state), "--hub", hub]
-        words += ["--run", str(self.settings.run)]
+        command += ["--state", str(self.settings.state), "--hub", hub]
+        command += ["--run", str(self.settings.run)]
         try:
             process = await asyncio.create_subprocess_exec(
-                *words, stderr=asyncio.subprocess.PIPE
+                *command, stderr=asyncio.subprocess.PIPE
             )
         except OSError as error:
             self.agent.tell("failed", "certificate", f"cannot renew it: {error}")
             return
-        _, said = await process.communicate()
+        _, stderr = await process.communicate()
         if process.returncode:
-            text = said.decode(errors="replace").strip()
+            text = stderr.decode(errors="replace").strip()
             self.agent.tell("failed", "certificate", text.removeprefix("edge-node: "))
         elif self._certificate() != before:
-            self.agent.tell("renewed", "certificate", "a new one is in use")
+            self.agent.tell("renewed", "certificate", "new certificate in use")
             await self.link.reload()
 
     def _certificate(self) -> bytes:

@@ -1,1 +1,1 @@
-"""Open this to change how devices hear from neighbours what the hub cannot tell."""
+"""Document sync between neighbours, for devices that cannot reach the hub."""

@@ -1,8 +1,9 @@
-"""Passes signed documents between neighbours: hands around `asking` and `shelf`.
+"""Exchanges signed documents with neighbours over the mesh.
 
-A device that cannot reach its hub may have been off, moved, or restored from an old
-copy, while others of its site heard more: that root named another hub, what was
-deployed, revoked or ended. It asks them now and then. Whoever is asked needs no hub.
+A device without a hub may have been off, moved or restored from a backup, while its
+neighbours learned of a new hub, deployments, revocations or removals. It asks them
+periodically; they need no hub either. This is the I/O around `sync_client` and
+`sync_server`.
 """
 
 from collections.abc import Callable
@@ -18,11 +19,11 @@ from node.uplink.neighbours.messages import Compare, Newer, Read
 
 
 class Neighbours(Protocol):
-    """What of `netmesh.mesh` is used here."""
+    """The part of `netmesh.mesh` that document sync uses."""
 
     @property
     def view(self) -> View:
-        """Return the newest picture of the site."""
+        """Return the latest membership view of the site."""
 
     def tell(self, device: str, body: bytes) -> None:
         """Send one message, best effort."""
@@ -30,85 +31,84 @@ class Neighbours(Protocol):
 
 @dataclass(slots=True, kw_only=True)
 class Exchange:
-    """This device's part; ``clock`` is CLOCK_BOOTTIME."""
+    """Fetches and serves documents over the mesh; ``clock`` is CLOCK_BOOTTIME."""
 
     agent: Agent
     mesh: Neighbours
     rng: Random
     clock: Callable[[], float]
     later: Callable[[float, Callable[[], None]], object]
-    """Does something after so many seconds."""
+    """Schedules a callback after a number of seconds."""
     learn: Callable[[bytes], None]
-    """Takes in a bundle, whoever brought it."""
-    _asking: Asking = field(init=False)
-    _given: tuple[tuple[str, tuple[int, ...]], bytes] | None = None
-    """What a neighbour fetches just now: it comes for one piece after the other."""
+    """Receives each fetched bundle."""
+    _client: Asking = field(init=False)
+    _served: tuple[tuple[str, tuple[int, ...]], bytes] | None = None
+    """The bundle that a neighbour is downloading, cached between its chunks."""
 
     def __post_init__(self) -> None:
-        """Ask for what this device holds."""
-        self._asking = Asking(rng=self.rng, held=self._held)
+        self._client = Asking(rng=self.rng, held=self._held)
 
     def look(self, *, has_hub: bool) -> None:
-        """Ask a neighbour when it is time to; called every few seconds."""
-        self._given = None
+        """Start a sync round if one is due; called every few seconds."""
+        self._served = None
         peers = self.mesh.view.peers.values()
         alive = [each.device for each in peers if each.state == "alive"]
-        self._send(self._asking.begin(alive, self.clock(), has_hub=has_hub))
+        self._send(self._client.begin(alive, self.clock(), has_hub=has_hub))
 
     def take(self, device: str, body: bytes) -> bool:
-        """Take a neighbour's message; return whether it was one of these."""
+        """Handle a neighbour's message; return False if it is not a sync message."""
         message = messages.decode(body)
         match message:
             case None:
                 return False
             case Compare():
                 ledger, missing = self.agent.ledger, self.agent.device.store.missing
-                found = shelf.newer(message.held, ledger, missing, device)
-                answer = messages.encode(Newer(message.number, found))
+                streams = shelf.newer(message.held, ledger, missing, device)
+                answer = messages.encode(Newer(message.number, streams))
                 self.mesh.tell(device, answer)
             case Read():
                 answer = messages.encode(
-                    shelf.piece(message, self._give(device, message))
+                    shelf.piece(message, self._bundle_for(device, message))
                 )
                 self.mesh.tell(device, answer)
             case _:
-                self._hear(self._asking.receive(device, message, self.clock()))
+                self._on_reply(self._client.receive(device, message, self.clock()))
         return True
 
     def _held(self) -> messages.Held:
         return shelf.held(self.agent.ledger, self.agent.device.store.missing)
 
-    def _give(self, device: str, asked: Read) -> bytes:
-        """Return a bundle that a neighbour may have, b"" for any other."""
-        if not shelf.may_have(device, asked.stream, self.agent.ledger):
+    def _bundle_for(self, device: str, request: Read) -> bytes:
+        """Return the requested bundle, or b"" if the neighbour may not have it."""
+        if not shelf.may_have(device, request.stream, self.agent.ledger):
             return b""
-        key = (asked.stream, asked.above)
-        if self._given is None or self._given[0] != key:
+        key = (request.stream, request.above)
+        if self._served is None or self._served[0] != key:
             envelopes = self.agent.device.store.envelopes
-            self._given = key, shelf.bundle(asked, self.agent.ledger, envelopes)
-        return self._given[1]
+            self._served = key, shelf.bundle(request, self.agent.ledger, envelopes)
+        return self._served[1]
 
-    def _hear(self, bundle: bytes) -> None:
-        """Learn what came, and go on; at the end, ask whether there is more."""
+    def _on_reply(self, bundle: bytes) -> None:
+        """Deliver a completed bundle and continue; after a round, check for more."""
         if bundle:
             self.learn(bundle)
-        if self._asking.is_busy:
+        if self._client.is_busy:
             self._wake()
         elif bundle:
             self.look(has_hub=False)
 
-    def _send(self, mail: Mail | None) -> None:
-        if mail is not None:
-            device, question = mail
-            self.mesh.tell(device, messages.encode(question))
+    def _send(self, outgoing: Mail | None) -> None:
+        if outgoing is not None:
+            device, request = outgoing
+            self.mesh.tell(device, messages.encode(request))
             self._wake()
 
     def _wake(self) -> None:
-        """Come back when a question is due, unless another one is by then."""
-        at = self._asking.wake_at
+        """Schedule the next request, unless it is rescheduled in the meantime."""
+        at = self._client.wake_at
 
-        def go_on() -> None:
-            if self._asking.wake_at == at:
-                self._send(self._asking.go_on(self.clock()))
+        def poll() -> None:
+            if self._client.wake_at == at:
+                self._send(self._client.go_on(self.clock()))
 
-        self.later(max(0.0, at - self.clock()), go_on)
+        self.later(max(0.0, at - self.clock()), poll)

@@ -1,7 +1,7 @@
-"""What devices of a site say to pass signed documents on: MessagePack arrays.
+"""The MessagePack messages of document sync between neighbours.
 
-One asks which streams the other has newer, and fetches them piece by piece, because a
-message of the mesh has 600 bytes. Each answer carries the number of its question.
+A device asks which streams a neighbour has newer versions of, then fetches them in
+chunks, because a mesh message holds 600 bytes. Each reply echoes its request number.
 """
 
 from collections.abc import Iterable, Iterator
@@ -15,31 +15,31 @@ from edge.names import Counter
 
 BODY_MAX = 600  # bytes of one message (`netmesh.wire`)
 PIECE = 512  # bytes of a bundle in one message
-ROOM = 540  # bytes for the streams of one question
+ROOM = 540  # for the streams of one request
 STREAMS_MAX = 64
 MARK_BYTES = 8
 Stream = Annotated[str, Meta(max_length=100)]
 Numbers = Annotated[tuple[Counter, ...], Meta(max_length=4)]
-"""The counter of a document, nothing where none is held."""
+"""A document's version counter; empty if none is stored."""
 Held = tuple[tuple[Stream, Numbers], ...]
 
 
 class Compare(msgspec.Struct, frozen=True, array_like=True, tag="compare"):
-    """Which of these streams do you have newer?"""
+    """Asks which of these streams the neighbour has a newer version of."""
 
     number: Counter
     held: Annotated[Held, Meta(max_length=STREAMS_MAX)]
 
 
 class Newer(msgspec.Struct, frozen=True, array_like=True, tag="newer"):
-    """These, of the ones you named."""
+    """The requested streams of which the neighbour has a newer version."""
 
     number: Counter
     streams: Annotated[tuple[Stream, ...], Meta(max_length=STREAMS_MAX)]
 
 
 class Read(msgspec.Struct, frozen=True, array_like=True, tag="read"):
-    """Give me what is above this counter, from this byte on."""
+    """Requests a stream's documents above a counter, starting at a byte offset."""
 
     number: Counter
     stream: Stream
@@ -48,11 +48,11 @@ class Read(msgspec.Struct, frozen=True, array_like=True, tag="read"):
 
 
 class Piece(msgspec.Struct, frozen=True, array_like=True, tag="piece"):
-    """A part of a bundle; one that is shorter than `PIECE` is the last."""
+    """One chunk of a bundle; the last is shorter than `CHUNK_BYTES`."""
 
     number: Counter
     mark: Annotated[bytes, Meta(max_length=MARK_BYTES)]
-    """Changes with the bundle."""
+    """A hash of the bundle, to detect a change between chunks."""
     data: Annotated[bytes, Meta(max_length=PIECE)]
 
 
@@ -60,31 +60,30 @@ Message = Compare | Newer | Read | Piece
 
 
 def encode(message: Message) -> bytes:
-    """Return a message's bytes."""
     return msgspec.msgpack.encode(message)
 
 
 def decode(body: bytes) -> Message | None:
-    """Return what a neighbour said, None for what is no such message."""
+    """Decode a neighbour's message; return None if it is not a sync message."""
     if len(body) > BODY_MAX:
         return None
     try:
-        said: Message = msgspec.msgpack.decode(body, type=Message)
+        message: Message = msgspec.msgpack.decode(body, type=Message)
     except (msgspec.MsgspecError, UnicodeError, RecursionError):
         return None
-    return said
+    return message
 
 
-def pages(held: Iterable[tuple[str, Numbers]]) -> Iterator[Held]:
-    """Yield what is held in parts that fit into one question each."""
+def pages(versions: Iterable[tuple[str, Numbers]]) -> Iterator[Held]:
+    """Split the stream versions into pages that each fit into one request."""
     page: list[tuple[str, Numbers]] = []
     room = ROOM
-    for each in held:
-        size = len(msgspec.msgpack.encode(each))
+    for entry in versions:
+        size = len(msgspec.msgpack.encode(entry))
         if page and (size > room or len(page) == STREAMS_MAX):
             yield tuple(page)
             page, room = [], ROOM
-        page.append(each)
+        page.append(entry)
         room -= size
     if page:
         yield tuple(page)

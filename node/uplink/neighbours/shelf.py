@@ -1,8 +1,8 @@
-"""What of the documents here a neighbour may have, and which of its own it asks about.
+"""Decides which documents a neighbour may fetch, and which this device asks for.
 
-Only what the hub gives every device of the site, and deployments that may run at the
-neighbour: a device that was stolen reads no more of others' than its own broker would
-give it. Secrets and assignments are for one device each, and no neighbour has them.
+A neighbour gets only what the hub sends to the whole site, and deployments that may run
+on it. So a stolen device learns no more than the broker would give it. Secrets and
+assignments are specific to one device and are never shared.
 """
 
 import hashlib
@@ -19,32 +19,32 @@ from node.uplink import recovery
 from node.uplink.neighbours.messages import MARK_BYTES, PIECE, Held, Piece, Read
 
 Envelopes = Callable[[str], tuple[bytes, ...]]
-"""Returns what is kept of a stream, oldest first."""
+"""Returns a stream's stored envelopes, oldest first."""
 EVERYBODY = ("trust", "revocation")
 WORK = frozenset({"deployment", "control"})
 
 
 def held(ledger: Ledger, missing: AbstractSet[str]) -> Held:
-    """Return the streams of which this device wants the newest, with what it has.
+    """Return the streams to keep up to date, each with its stored version.
 
-    ``missing`` are those whose newest document was damaged here: it is wanted again.
+    ``missing`` are streams whose newest document is damaged, and so is wanted again.
     """
     site = ledger.site_of(ledger.me)
     streams = {*EVERYBODY, f"plan/{site}", f"voters/{site}", f"node/{ledger.me}"}
     streams |= {each for each in ledger.heads if each.partition("/")[0] in WORK}
     if ledger.plan is not None:
         streams |= {f"deployment/{each}" for each in _planned(ledger.plan)}
-        streams |= set(_strangers(ledger.plan, ledger))
+        streams |= set(_outdated_members(ledger.plan, ledger))
     return tuple((each, _above(each, ledger, missing)) for each in sorted(streams))
 
 
 def newer(
-    asked: Held, ledger: Ledger, missing: AbstractSet[str], neighbour: str
+    requested: Held, ledger: Ledger, missing: AbstractSet[str], neighbour: str
 ) -> tuple[str, ...]:
-    """Return of which streams we have more than a neighbour, and may give it."""
+    """Return the streams that are newer here and that the neighbour may fetch."""
     return tuple(
         stream
-        for stream, above in asked
+        for stream, above in requested
         if (head := ledger.head(stream)) is not None
         and head.digest
         and head.counter > above
@@ -54,7 +54,7 @@ def newer(
 
 
 def may_have(neighbour: str, stream: str, ledger: Ledger) -> bool:
-    """Return whether a device of our site may have what is in a stream."""
+    """Return whether a neighbour may fetch a stream."""
     kind, _, about = stream.partition("/")
     site = ledger.site_of(ledger.me)
     if site != ledger.site_of(neighbour) or ledger.is_revoked(neighbour):
@@ -66,37 +66,37 @@ def may_have(neighbour: str, stream: str, ledger: Ledger) -> bool:
     return stream in EVERYBODY or kind in {"member", "node"}
 
 
-def bundle(asked: Read, ledger: Ledger, envelopes: Envelopes) -> bytes:
-    """Return what is above a counter in a stream, with what it is judged by.
+def bundle(request: Read, ledger: Ledger, envelopes: Envelopes) -> bytes:
+    """Bundle a stream's newer documents with those needed to verify them.
 
-    As much as one message of a broker has; the rest is above the next counter.
+    The bundle is limited to one broker message; the rest comes in a later round.
     """
-    kind, _, device = asked.stream.partition("/")
-    streams = [asked.stream]
+    kind, _, device = request.stream.partition("/")
+    streams = [request.stream]
     if kind == "member" and device in ledger.members:
         voucher = ledger.members[device].member.voucher
-        streams = [f"voucher/{voucher}", asked.stream, f"node/{device}"]
+        streams = [f"voucher/{voucher}", request.stream, f"node/{device}"]
 
     def wanted(stream: str) -> tuple[bytes, ...]:
-        above = asked.above if stream == asked.stream else ()
+        above = request.above if stream == request.stream else ()
         return tuple(each for each in envelopes(stream) if _counter(each) > above)
 
     return next(recovery.bundles(streams, ledger.heads, wanted), b"")
 
 
-def piece(asked: Read, content: bytes) -> Piece:
-    """Return the part of a bundle that was asked for."""
+def piece(request: Read, content: bytes) -> Piece:
+    """Return the requested chunk of a bundle."""
     mark = hashlib.blake2b(content, digest_size=MARK_BYTES).digest()
-    data = content[asked.offset : asked.offset + PIECE]
-    return Piece(asked.number, mark, data)
+    data = content[request.offset : request.offset + PIECE]
+    return Piece(request.number, mark, data)
 
 
 def _planned(plan: Plan) -> frozenset[str]:
     return frozenset(deployment_of(each.slot) for each in plan.slots)
 
 
-def _strangers(plan: Plan, ledger: Ledger) -> Iterator[str]:
-    """Yield the streams of neighbours whose papers are not here, or older."""
+def _outdated_members(plan: Plan, ledger: Ledger) -> Iterator[str]:
+    """Yield the streams of neighbours whose documents are missing or outdated."""
     for each in plan.members:
         if not inventory.is_here(each, ledger):
             yield f"member/{each.device}"
@@ -111,7 +111,7 @@ def _above(stream: str, ledger: Ledger, missing: AbstractSet[str]) -> tuple[int,
 
 
 def _may_run(neighbour: str, name: str, ledger: Ledger) -> bool:
-    """Return whether a deployment has ended, may move, or may run on a device."""
+    """Return whether a deployment was removed, can fail over, or suits the device."""
     deployment = ledger.deployments.get(name)
     if deployment is None:
         return ledger.has_ended(name)
@@ -121,8 +121,8 @@ def _may_run(neighbour: str, name: str, ledger: Ledger) -> bool:
 
 
 def _is_for(device: str, deployment: Deployment, ledger: Ledger) -> bool:
-    word, plan = ledger.word_on(device), ledger.plan
-    site, labels = (word.site, dict(word.labels)) if word else ("", {})
+    approval, plan = ledger.word_on(device), ledger.plan
+    site, labels = (approval.site, dict(approval.labels)) if approval else ("", {})
     for each in plan.members if plan else ():
         if each.device == device and each.facts is not None:
             labels |= placement.facts_labels(each.facts)
@@ -133,7 +133,7 @@ def _is_for(device: str, deployment: Deployment, ledger: Ledger) -> bool:
 
 
 def _counter(data: bytes) -> tuple[int, ...]:
-    """Return the number of a document, lower than all others where it is damaged."""
+    """Return a document's counter, or the lowest possible one if it is damaged."""
     try:
         sealed = envelope.decode(data)
         return documents.parse(sealed.payload_type, sealed.body).counter
