@@ -1,1 +1,1 @@
-"""Make this device match what was signed for it."""
+"""``edge-node``: the device daemon that runs the containers assigned to it."""

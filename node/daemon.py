@@ -1,8 +1,8 @@
-"""``edge-node run``: the composition root, one loop of thin hands around pure brains.
+"""``edge-node run``: creates the daemon's components and runs their tasks.
 
-Nothing here decides. Tasks: the link to the broker, the work on containers, the site,
-reports, telemetry, certificate renewal. Containers are conmon's children: they go on
-when this process ends, restarts or is upgraded.
+This module makes no decisions. Its tasks are the broker connection, the reconciler,
+failover, reports, telemetry and certificate renewal. Containers are children of conmon,
+so they keep running when the daemon stops, restarts or is upgraded.
 """
 
 import asyncio
@@ -51,16 +51,16 @@ from node.uplink.passage import Passage
 from node.uplink.renewal import Renewal
 
 COALESCE = 0.02
-"""Seconds a report waits for more to say; a start changes several things at once."""
+"""Seconds that a report waits for further changes, which often come in bursts."""
 REPORT_AGAIN = 5.0
 LINK_LOOK_EVERY = 10.0
-"""Seconds; also how long a disk that was full gets before we ask again."""
+"""Seconds; also the interval between retries after a full disk."""
 FACTS_AFTER = 5.0
-"""Seconds until facts are read that would have held up a deploy."""
+"""Seconds by which reading the facts is postponed during a deploy."""
 PODMAN_AGAIN = 10.0
-"""Seconds until a Podman that cannot run containers is asked again."""
+"""Seconds between checks of a Podman that cannot run containers."""
 FIREWALL_EVERY, FIREWALL_AGAIN = 300.0, 30.0
-"""Seconds between looks at other firewalls, and while one is in the way."""
+"""Seconds between checks for other firewalls: normally, and while one interferes."""
 
 
 def run(device: Device, settings: Settings) -> int:
@@ -75,7 +75,7 @@ def boot_time() -> float:
 
 
 class _Counters(Struct, kw_only=True):
-    """What numbers this start's reports; ``boot`` 0: the disk did not take it yet."""
+    """The counters that order this run's reports; ``boot`` is 0 until it is saved."""
 
     boot: int = 0
     seq: int = 0
@@ -87,7 +87,7 @@ class _Counters(Struct, kw_only=True):
 
 
 class _Daemon:
-    """One start of the daemon: its parts, wired together."""
+    """One run of the daemon, with its components wired together."""
 
     def __init__(self, device: Device, settings: Settings) -> None:
         self.device = device
@@ -95,8 +95,8 @@ class _Daemon:
         self.bell, self.told, self.unsent = Bell(), asyncio.Event(), asyncio.Event()
         self.learned = asyncio.Event()
         self.counters = _Counters()
-        self._knows_device = False
-        """Whether its facts were read since our own containers are known."""
+        self._has_read_facts = False
+        """Whether the facts were read after Tutti's own containers were known."""
         self._facts_later: asyncio.TimerHandle | None = None
         settings.run.mkdir(mode=0o711, parents=True, exist_ok=True)
         clock = WallClock(device.clock() - boot_time())
@@ -107,7 +107,7 @@ class _Daemon:
             clock_set_by=lambda: clock.set_by(device.clock(), boot_time()),
         )
         self.images = settings.state
-        """Where images are kept; until Podman said so, where everything else is."""
+        """Podman's image folder; the state folder until Podman has reported it."""
         self.plugs = devfs.DeviceWatch(devfs.folder())
         self.host = self._host()
         self.endpoint = Endpoint(settings.state / endpoint.FOLDER)
@@ -125,7 +125,7 @@ class _Daemon:
             bell=self.bell,
             told=self.told,
             learned=self.learned,
-            learn=self._learn,
+            learn=self._receive_documents,
         )
         self.calls = self._calls()
         self.link = Link(
@@ -140,7 +140,7 @@ class _Daemon:
             on_state=self.neighbourhood.tell_links,
             ways=self.neighbourhood.ways,
         )
-        self.work = self._work()
+        self.work = self._build_reconciler()
         self.functions = Functions(
             agent=self.agent,
             runs=self.work.runs,
@@ -166,8 +166,8 @@ class _Daemon:
             handed=str(state / "handed"),
         )
 
-    def _learn(self, bundle: bytes) -> None:
-        self.link.learn(bundle)  # made after those who learn something
+    def _receive_documents(self, bundle: bytes) -> None:
+        self.link.learn(bundle)  # the connection is created after its callers
 
     async def serve(self) -> None:
         """Run all tasks until a signal ends them."""
@@ -178,11 +178,15 @@ class _Daemon:
         self.neighbourhood.open()
         self.traffic.join(self._surroundings())
         loop.add_signal_handler(signal.SIGUSR1, self.neighbourhood.leave)
-        await self.runtime.load()  # or the first deploy pays for the imports
+        await self.runtime.load()  # so that the first deploy does not wait for imports
         await self.traffic.open(self.settings.hooks)
-        await self._look_at_firewall()
+        await self._check_firewall()
         if "pids" in self.host.unlimited:
-            self.agent.tell("weak", "kernel", "cannot limit how many processes run")
+            self.agent.tell(
+                "weak",
+                "kernel",
+                "cannot enforce process limits: no pids cgroup controller",
+            )
         self._count_start()
         self.agent.tell("started", self.device.name, f"start {self.counters.boot}")
         async with asyncio.TaskGroup() as group:
@@ -197,14 +201,14 @@ class _Daemon:
                     self.neighbourhood.run(self.link),
                     self.traffic.run(),
                     self.functions.run(),
-                    self._know_podman(),
-                    self._know_firewall(),
-                    self._show(),
+                    self._check_podman(),
+                    self._watch_firewall(),
+                    self._write_status_loop(),
                     self._report(),
                     self.telemetry.run(),
                     self.endpoint.run(),
                     self.renewal.run(),
-                    self._catch_up(),
+                    self._housekeeping(),
                     systemd.stay_alive(),
                     Passage(agent=self.agent, port=self.settings.mesh_port).run(),
                 )
@@ -214,13 +218,13 @@ class _Daemon:
             for task in tasks:
                 task.cancel()
         self.neighbourhood.close()
-        with suppress(StoreError):  # then the hub is told once more
+        with suppress(StoreError):  # at worst, the hub gets some events twice
             self.agent.journal.save_sent()
 
     def _count_start(self) -> bool:
-        """Number this start; a disk that refuses delays reports, not the work.
+        """Increment the boot counter; a failed write delays reports but nothing else.
 
-        Once, or again if the hub knows a later one than our restored disk.
+        It runs once, and again if the hub knows a higher value than a restored disk.
         """
         if self.counters.boot <= self.link.behind:
             try:
@@ -229,70 +233,74 @@ class _Daemon:
                 self.agent.tell("failed", "store", str(error))
         return self.counters.boot > 0
 
-    async def _know_podman(self) -> None:
-        """Ask Podman where it keeps images, and whether it can run containers.
+    async def _check_podman(self) -> None:
+        """Find Podman's image folder, and check that it can run containers.
 
-        Once, and again while it cannot: then somebody has to install something.
+        The check repeats while it fails, because an administrator may install a fix.
         """
-        weakness = ""
+        warning = ""
         while True:
             self.work.stumbled.clear()
             try:
-                found = await self.runtime.info()
+                info = await self.runtime.info()
             except EdgeError as error:
                 trouble = str(error)
             else:
-                trouble = engine.trouble(found, self.host.architecture, shutil.which)
-                self._find_images(Path(found["store"]["graphRoot"]))
-                if not weakness and (weakness := engine.weakness(found)):
-                    self.agent.tell("weak", "podman", weakness)
+                trouble = engine.trouble(info, self.host.architecture, shutil.which)
+                self._set_image_folder(Path(info["store"]["graphRoot"]))
+                if not warning and (warning := engine.weakness(info)):
+                    self.agent.tell("weak", "podman", warning)
             if trouble != self.agent.facts.trouble:
                 self.agent.facts = structs.replace(self.agent.facts, trouble=trouble)
-                self.bell.site.set()  # neighbours count on this device, or no more
+                self.bell.site.set()  # neighbours need to know if it can take over
                 self.told.set()
             if trouble:
                 await asyncio.sleep(PODMAN_AGAIN)
             else:
                 await self.work.stumbled.wait()
 
-    async def _know_firewall(self) -> None:
-        """Tell which firewall cuts containers off; who mended that sees it soon."""
+    async def _watch_firewall(self) -> None:
+        """Periodically check for a firewall that blocks the containers' traffic."""
         while self.runtime.cables.is_ready:
-            is_cut_off = self.runtime.cables.is_cut_off
-            await asyncio.sleep(FIREWALL_AGAIN if is_cut_off else FIREWALL_EVERY)
-            await self._look_at_firewall()
+            is_blocked = self.runtime.cables.is_cut_off
+            await asyncio.sleep(FIREWALL_AGAIN if is_blocked else FIREWALL_EVERY)
+            await self._check_firewall()
 
-    async def _look_at_firewall(self) -> None:
-        """Leave new containers to Podman where ours would be cut off: it passes."""
+    async def _check_firewall(self) -> None:
+        """Use Podman's network for new containers while a firewall blocks the veths."""
         if self.runtime.cables.is_ready:
-            found = firewalls.in_the_way(await asyncio.to_thread(nft.rules))
-            self.runtime.cables.is_cut_off = bool(found)
-            if found != self.agent.facts.firewall:
-                self.agent.facts = structs.replace(self.agent.facts, firewall=found)
+            blocker = firewalls.in_the_way(await asyncio.to_thread(nft.rules))
+            self.runtime.cables.is_cut_off = bool(blocker)
+            if blocker != self.agent.facts.firewall:
+                self.agent.facts = structs.replace(self.agent.facts, firewall=blocker)
                 self.told.set()
 
-    def _find_images(self, store: Path) -> None:
-        """Remember which disk fills when an image is fetched."""
-        if store.is_dir() and store != self.images:  # else nobody sees it from here
+    def _set_image_folder(self, store: Path) -> None:
+        """Record the image folder, whose disk is checked before a pull."""
+        if store.is_dir() and store != self.images:  # it may be hidden by the sandbox
             self.images = store
             self.bell.plan()
 
-    async def _show(self) -> None:
-        """Leave the status for people: a hub that does not answer holds up nothing."""
+    async def _write_status_loop(self) -> None:
+        """Keep the status file up to date, independently of the hub connection."""
         while True:
-            await _either(self.told, self.learned, self.settings.pace.report_every)
+            await _wait_for_either(
+                self.told, self.learned, self.settings.pace.report_every
+            )
             await asyncio.sleep(COALESCE)
             is_for_hub = self.told.is_set() or not self.learned.is_set()
             self.told.clear()
             self.learned.clear()
-            self._leave_status()
+            self._write_status()
             if is_for_hub:
                 self.unsent.set()
 
     async def _report(self) -> None:
-        """Tell the hub what is true whenever it changes, and now and then."""
+        """Send a report to the hub after every change, and periodically."""
         while True:
-            await _either(self.unsent, self.link.fresh, self.settings.pace.report_every)
+            await _wait_for_either(
+                self.unsent, self.link.fresh, self.settings.pace.report_every
+            )
             self.unsent.clear()
             if self.link.fresh.is_set():
                 self.link.fresh.clear()
@@ -307,7 +315,7 @@ class _Daemon:
         if not self._count_start():
             return False
         stored = await self._read_volumes()
-        self._look_at_device()
+        self._refresh_facts()
         report = self.agent.report(
             counter=(self.counters.boot, self.counters.next()),
             instance=self.counters.instance,
@@ -318,12 +326,12 @@ class _Daemon:
         return await self.link.send_report(structs.replace(report, volumes=stored))
 
     async def _read_volumes(self) -> tuple[VolumeStatus, ...] | None:
-        here = self.agent.here
+        observed = self.agent.here
         return await self.volumes.read(
             self.agent.ledger.deployments,
             self.agent.places,
-            here.containers,
-            activity=({each.id for each in here.containers}, here.statuses),
+            observed.containers,
+            activity=({each.id for each in observed.containers}, observed.statuses),
             now=boot_time(),
         )
 
@@ -332,51 +340,51 @@ class _Daemon:
         self.told.set()
 
     def _forget_jobs_that_filled(self, removed: VolumeStatus) -> None:
-        """Have one-time jobs run again here: the volume that they filled is gone."""
+        """Let one-time jobs run again, because the volume that they filled is gone."""
         deployment = self.agent.ledger.deployments.get(removed.deployment)
         workloads = deployment.workloads if deployment else ()
         for job in volumes.filling_jobs(workloads, removed.volume):
             self.work.runs.forget(removed.deployment, job)
 
-    def _look_at_device(self) -> None:
-        """Read its facts anew, later if containers are being changed just now.
+    def _refresh_facts(self) -> None:
+        """Read the device's facts again, or later if containers are being changed.
 
-        Where the kernel has many ports that takes 20 ms, which a deploy would wait for.
+        With many open ports this takes 20 ms, which would delay a deploy.
         """
-        if self.work.is_busy and self._knows_device:
+        if self.work.is_busy and self._has_read_facts:
             if self._facts_later is None:
                 loop = asyncio.get_running_loop()
-                self._facts_later = loop.call_later(FACTS_AFTER, self._tell_facts)
+                self._facts_later = loop.call_later(FACTS_AFTER, self._report_facts)
             return
         if self._facts_later is not None:
             self._facts_later.cancel()
-        self._facts_later, self._knows_device = None, True
-        with suppress(EdgeError):  # then what was true before
-            found = facts.read(self.images, self.work.ports)
+        self._facts_later, self._has_read_facts = None, True
+        with suppress(EdgeError):  # keep the previous facts
+            current = facts.read(self.images, self.work.ports)
             before = self.agent.facts
-            found = structs.replace(
-                found, trouble=before.trouble, firewall=before.firewall
+            current = structs.replace(
+                current, trouble=before.trouble, firewall=before.firewall
             )
-            self.agent.facts = facts.settled(before, found)
+            self.agent.facts = facts.settled(before, current)
 
-    def _tell_facts(self) -> None:
-        """Have a report made with the facts that were put off."""
+    def _report_facts(self) -> None:
+        """Trigger a report, which reads the postponed facts."""
         self._facts_later = None
         self.told.set()
 
     def _statuses(self) -> tuple[ReplicaStatus, ...]:
-        """Return how everything is that should run here."""
-        known = self.work.statuses
-        return (*known, *self.agent.intake.failed(known))
+        """Return the status of every replica assigned to this device."""
+        statuses = self.work.statuses
+        return (*statuses, *self.agent.intake.failed(statuses))
 
-    async def _admit(self, slot: Slot, container: str, note: str) -> None:
-        self.endpoint.open()  # before somebody looks for it
+    async def _before_start(self, slot: Slot, container: str, note: str) -> None:
+        self.endpoint.open()  # before the container connects to it
         await self.neighbourhood.admit(slot, container, note)
         await self.traffic.admit(slot, container)
 
     def _telemetry(self) -> Telemetry:
         self.endpoint.sweep(self.agent.ledger.deployments)
-        self.endpoint.open()  # what runs on has waited for it
+        self.endpoint.open()  # running containers are waiting for it
         meter = Meter(
             cores=self.agent.facts.cpus,
             disk=lambda: self.images,
@@ -395,34 +403,34 @@ class _Daemon:
             wall=self.device.clock,
         )
 
-    async def _catch_up(self) -> None:
-        """Connect anew where the newest trust says, or to hear again what was lost.
+    async def _housekeeping(self) -> None:
+        """Do periodic chores, and reconnect if the hub moved or documents were lost.
 
-        A clock that was set may have judged wrongly before.
+        A clock jump also reconnects, because documents may have been wrongly rejected.
         """
         while True:
-            # When health checks are due as well (`health`): a device wakes up once.
+            # Aligned with the health checks (`health`), so the device wakes up once.
             await asyncio.sleep(LINK_LOOK_EVERY - boot_time() % LINK_LOOK_EVERY)
-            self._look_at_plugs()
+            self._check_hotplug()
             self.runtime.logs.keep()
             self.agent.look_at_clock()
             self.neighbourhood.exchange.look(has_hub=self.link.is_connected)
             if learned := news.take(self.settings.run):
                 self.link.learn(learned)
-            can_catch_up = self.agent.can_catch_up()
-            if can_catch_up:
+            needs_resend = self.agent.can_catch_up()
+            if needs_resend:
                 self.bell.look()
-            if can_catch_up or self.link.is_outdated:
+            if needs_resend or self.link.is_outdated:
                 await self.link.reload()
 
-    def _look_at_plugs(self) -> None:
-        """Have what was plugged in told, and given to the containers that wait."""
+    def _check_hotplug(self) -> None:
+        """Report hotplugged devices, and wake the containers that wait for them."""
         if self.plugs.has_news():
             self.told.set()
             self.bell.look()
 
     def _surroundings(self) -> Surroundings:
-        """Return this device's part in the traffic between devices."""
+        """Return the component that handles traffic to and from other devices."""
         return Surroundings(
             agent=self.agent,
             mesh=self.neighbourhood.mesh,
@@ -444,7 +452,7 @@ class _Daemon:
             clock=boot_time,
         )
 
-    def _work(self) -> Work:
+    def _build_reconciler(self) -> Work:
         return assembly.work(
             assembly.Supplies(
                 settings=self.settings,
@@ -455,28 +463,28 @@ class _Daemon:
                 clock=boot_time,
                 bell=self.bell,
                 told=self.told,
-                admit=self._admit,
+                admit=self._before_start,
                 write_down=self.neighbourhood.write_down,
                 dismiss=self.traffic.dismiss,
             )
         )
 
     def _status(self) -> dict[str, Any]:
-        now = status.of(self.agent, self.link.state, self._statuses())
-        now |= {"pid": os.getpid(), "site_view": self.neighbourhood.shown()}
-        known = self.agent.facts
-        now |= {"trouble": known.trouble, "firewall": known.firewall}
-        return now | {"written_at": boot_time()}
+        current = status.of(self.agent, self.link.state, self._statuses())
+        current |= {"pid": os.getpid(), "site_view": self.neighbourhood.shown()}
+        own = self.agent.facts
+        current |= {"trouble": own.trouble, "firewall": own.firewall}
+        return current | {"written_at": boot_time()}
 
-    def _leave_status(self) -> None:
-        with suppress(OSError):  # its folder is full: secrets and work come first
+    def _write_status(self) -> None:
+        with suppress(OSError):  # the run folder is full; secrets matter more
             status.write(self.settings.run, self._status())
 
 
-async def _either(
+async def _wait_for_either(
     one: asyncio.Event, other: asyncio.Event | None, within: float
 ) -> None:
-    """Return when an event is set, or after ``within`` seconds."""
+    """Return when one of the events is set, or after ``within`` seconds."""
     waiting = [asyncio.ensure_future(one.wait())]
     if other is not None:
         waiting.append(asyncio.ensure_future(other.wait()))

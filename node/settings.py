@@ -1,7 +1,6 @@
-"""How this device is set up: a TOML file, then ``EDGE_NODE_*``, then flags.
+"""The settings of `edge-node`: a TOML file, then ``EDGE_NODE_*``, then flags.
 
-Validation happens here, once; inside, values are right. `node.cli` names variables that
-set nothing, command by command.
+All validation happens here, once. `node.cli` reports unknown variables.
 """
 
 import math
@@ -23,25 +22,25 @@ Guarding = Literal["process", "unit"]
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Pace:
-    """How much an uplink profile lets a device say."""
+    """How often and how much a device sends, for one kind of uplink."""
 
     telemetry_every: float
     """Seconds between telemetry messages of the device, and of each workload."""
     sample_every: float
-    """Seconds between looks at what they tell."""
+    """Seconds between metric samples."""
     telemetry_budget: float
-    """Bytes a day that telemetry may take, with all that surrounds it on the wire."""
+    """Bytes a day that telemetry may use, including protocol overhead."""
     keepalive: int
     """Seconds of silence before an MQTT ping; with TLS one costs 204 bytes."""
     report_every: float
     """Seconds between reports when nothing changes."""
     hears_beacons: bool = True
-    """Whether the hub's half-hourly sign of life is worth a megabyte a month."""
+    """Whether to receive the hub's half-hourly beacon, which costs 1 MB a month."""
 
 
 PACES: Mapping[str, Pace] = {
-    # Half a kbit/s is 5.4 MB a day: pings take 1.2 of it, reports half a megabyte.
-    # A broker that lost its power says nothing: pings are how a device finds out.
+    # 0.5 kbit/s is 5.4 MB a day, of which pings use 1.2 MB and reports 0.5 MB. Pings
+    # are the only way to notice a broker that lost power.
     "lan": Pace(
         telemetry_every=60.0,
         sample_every=20.0,
@@ -76,35 +75,37 @@ class Settings:
     state: Path = Path("/var/lib/tutti-node")
     """Keys, documents and the event log; must survive a reboot."""
     run: Path = Path("/run/tutti-node")
-    """Opened secrets and status; must not survive a reboot (tmpfs)."""
+    """Decrypted secrets and status; must not survive a reboot (tmpfs)."""
     podman: str = "unix:///run/podman/podman.sock"
     """Podman's API socket; a socket unit may start the service on demand."""
     hooks: Path = Path(hook.FOLDER)
-    """Where Podman looks for programs that it calls before a container starts."""
+    """The folder of Podman's OCI hooks, which run before a container starts."""
     name: str = ""
-    """The node's name; empty takes the host name: ``Store_7.lan`` is ``store-7``. Fixed
-    at enrolment."""
+    """The node's name, fixed at enrolment.
+
+    The default comes from the host name: ``Store_7.lan`` becomes ``store-7``.
+    """
     hub: str = ""
-    """``https://host:port``; empty takes the join file's, the trust document's, or
-    what mDNS finds."""
+    """``https://host:port``; defaults to the join file, the trust document or mDNS."""
     uplink: Uplink = "lan"
-    """``metered`` says little: telemetry every six hours. ``wan`` is between."""
+    """The bandwidth profile; ``metered`` sends telemetry only every six hours."""
     guard: Guarding = "process"
-    """Who starts the guard of leases: the daemon, or systemd as ``unit``."""
+    """What starts the lease guard: the daemon (``process``) or systemd (``unit``)."""
     mesh_port: int = 8445
-    """UDP port on which neighbours talk to each other; the same on all of a site."""
+    """The UDP port of the mesh; it must be the same on all devices of a site."""
     telemetry_every: float = 0.0
-    """Seconds between telemetry messages; 0 takes the uplink profile's."""
+    """Seconds between telemetry messages; 0 uses the uplink profile's value."""
     telemetry_budget: float = 0.0
-    """Bytes a day that telemetry may take; 0 takes the uplink profile's, or no limit
-    where ``telemetry_every`` is given."""
+    """Bytes a day that telemetry may use.
+
+    0 uses the uplink profile's value, or no limit if ``telemetry_every`` is set.
+    """
     resync_every: float = 300.0
-    """Seconds between looks at all containers when nothing happened; a look costs one
-    start of Podman's service, about 0.1 s of CPU."""
+    """Seconds between idle resyncs; each starts Podman's service (0.1 s of CPU)."""
 
     @property
     def pace(self) -> Pace:
-        """Return the uplink profile with this device's own wishes applied."""
+        """Return the uplink profile, with this device's overrides applied."""
         pace = PACES[self.uplink]
         if every := self.telemetry_every:
             pace = replace(
@@ -141,12 +142,12 @@ def _value(key: str, value: object, source: str) -> object:
         return _port(key, value, source)
     if key == "uplink" and value not in PACES:
         known = " or ".join(PACES)
-        raise ConfigError(f"cannot use uplink {value!r} in {source}: say {known}")
+        raise ConfigError(f"cannot use uplink {value!r} in {source}: use {known}")
     if key == "guard" and value not in get_args(Guarding):
         known = " or ".join(get_args(Guarding))
-        raise ConfigError(f"cannot use guard {value!r} in {source}: say {known}")
+        raise ConfigError(f"cannot use guard {value!r} in {source}: use {known}")
     if not isinstance(value, str):
-        raise bad(key, value, source, "it is no text")
+        raise bad(key, value, source, "expected a string")
     return value
 
 
@@ -158,10 +159,10 @@ def _port(key: str, value: object, source: str) -> int:
 
 
 def _positive(key: str, value: object, source: str, unit: str) -> float:
-    found = number(value)
-    if found < 0.0:
+    amount = number(value)
+    if amount < 0.0:
         raise bad(key, value, source, f"give {unit}")
-    return found
+    return amount
 
 
 READER = Reader(PREFIX, tuple(each.name for each in fields(Settings)), _value)

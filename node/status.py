@@ -1,7 +1,7 @@
-"""What ``edge-node status`` and ``edge-node events`` show, with no hub needed.
+"""The output of ``edge-node status`` and ``edge-node events``, which need no hub.
 
-The daemon leaves its status in the run folder (tmpfs, so nothing wears out); the
-commands read it and the event log, and never touch what the daemon holds.
+The daemon writes its status to the run folder, a tmpfs, so it causes no flash wear. The
+commands only read that file and the event log.
 """
 
 from collections.abc import Iterable
@@ -23,50 +23,50 @@ JOURNAL = "events.jsonl"
 
 
 def of(agent: Agent, hub: str, replicas: Iterable[ReplicaStatus]) -> dict[str, Any]:
-    """Return what the daemon knows of itself; ``hub`` says how the link is."""
-    standing, ledger = agent.standing(), agent.ledger
+    """Return the daemon's status; ``hub`` describes the hub connection."""
+    device, ledger = agent.standing(), agent.ledger
     trust = ledger.trust
     return {
-        "name": standing.name,
+        "name": device.name,
         "device": agent.device.identity.device,
         "fleet": ledger.fleet,
-        "site": standing.site,
-        "labels": dict(standing.labels),
-        "scheduling": standing.scheduling,
-        "ready": standing.is_ready,
+        "site": device.site,
+        "labels": dict(device.labels),
+        "scheduling": device.scheduling,
+        "ready": device.is_ready,
         "hub": hub,
         "trust": trust.version if trust else 0,
         "generation": trust.generation if trust else 0,
         "replicas": [msgspec.to_builtins(each) for each in replicas],
-        "trials": _trials(agent),
-        "bad": _bad(agent),
+        "trials": _baking_revisions(agent),
+        "bad": _failed_revisions(agent),
         "refusals": dict(agent.intake.refusals),
     }
 
 
-def _bad(agent: Agent) -> list[dict[str, Any]]:
-    """Return what failed its trial, with its last lines as they were."""
-    trials = agent.staged.trials
+def _failed_revisions(agent: Agent) -> list[dict[str, Any]]:
+    """Return the revisions that failed during bake time, with their last log lines."""
+    bake = agent.staged.trials
     return [
-        {**msgspec.to_builtins(each), "log": trials.last_lines(each)}
-        for each in trials.failures()
+        {**msgspec.to_builtins(each), "log": bake.last_lines(each)}
+        for each in bake.failures()
     ]
 
 
-def _trials(agent: Agent) -> list[dict[str, Any]]:
-    trials = agent.staged.trials
+def _baking_revisions(agent: Agent) -> list[dict[str, Any]]:
+    bake = agent.staged.trials
     return [
         {
             "slot": slot,
             "version": watch.version,
-            "healthy_for": trials.terms[slot].healthy_for,
+            "healthy_for": bake.terms[slot].healthy_for,
         }
-        for slot, watch in sorted(trials.book.watched.items())
+        for slot, watch in sorted(bake.book.watched.items())
     ]
 
 
 def write(run: Path, status: dict[str, Any]) -> None:
-    """Leave the daemon's status where the command finds it."""
+    """Write the daemon's status file."""
     path = run / FILE
     fresh = path.with_suffix(".new")
     fresh.write_bytes(msgspec.json.encode(status))
@@ -78,15 +78,16 @@ def read(run: Path) -> dict[str, Any]:
     """Return the daemon's status; raise `ConfigError` when it never ran here."""
     content = files.read(run / FILE, at_most=FILE_MAX)
     if content is None:
-        problem = f"cannot tell the status: no edge-node left one in {run}"
+        problem = f"cannot read the status: no edge-node has written one in {run}"
         raise ConfigError(f"{problem}; start it, or name its folder with --run")
     return dict(msgspec.json.decode(content, type=dict[str, Any]))
 
 
 def aged(status: dict[str, Any], now: float) -> dict[str, Any]:
-    """Return a status with its age in seconds, and whether its daemon still runs.
+    """Return the status with its age in seconds and whether the daemon is running.
 
-    ``now`` is by CLOCK_BOOTTIME, as is what the daemon wrote: the other clock jumps.
+    ``now`` is CLOCK_BOOTTIME, like the file's timestamp, because the wall clock can
+    jump.
     """
     written = status.get("written_at")
     age = None if written is None else round(max(0.0, now - written), 1)
@@ -94,10 +95,10 @@ def aged(status: dict[str, Any], now: float) -> dict[str, Any]:
 
 
 def running(run: Path) -> int:
-    """Return the process of the daemon; raise `ConfigError` when none runs."""
+    """Return the daemon's PID; raise `ConfigError` if it is not running."""
     pid = int(read(run).get("pid", 0))
     if not _is_running(pid):
-        raise ConfigError(f"cannot ask edge-node: none of {run} is running")
+        raise ConfigError(f"cannot reach edge-node: no daemon is running for {run}")
     return pid
 
 
@@ -111,12 +112,12 @@ def _is_running(pid: int) -> bool:
 
 def events(state: Path) -> list[dict[str, Any]]:
     """Return the device's event log, oldest first."""
-    found = journal.load(state / JOURNAL).events
-    return [msgspec.to_builtins(event) for event in found]
+    logged = journal.load(state / JOURNAL).events
+    return [msgspec.to_builtins(event) for event in logged]
 
 
 def tell(status: dict[str, Any]) -> str:
-    """Return the status as lines for people; what others wrote only says something."""
+    """Format the status as text, with control codes removed."""
     lines = [
         f"daemon  {_daemon(status)}",
         f"node    {status['name']} ({status['device']}), fleet {status['fleet']}",
@@ -132,7 +133,7 @@ def tell(status: dict[str, Any]) -> str:
         health = "healthy" if replica.get("healthy") else "not healthy"
         reason = f"  {replica['reason']}" if replica.get("reason") else ""
         lines.append(
-            f"runs    {replica['slot']} revision {replica['version']}: "
+            f"replica {replica['slot']} revision {replica['version']}: "
             f"{replica['state']}, {health}{reason}"
         )
     lines += _rollouts(status)
@@ -143,17 +144,17 @@ def tell(status: dict[str, Any]) -> str:
 
 
 def _daemon(status: dict[str, Any]) -> str:
-    """Return whether the words that follow are of today."""
+    """Describe whether the daemon is running, and how old its status is."""
     age = status.get("age")
-    when = "when it was last heard of" if age is None else f"{_span(age)} ago"
+    when = "at an unknown time" if age is None else f"{_format_age(age)} ago"
     if status.get("running"):
-        return f"runs; what follows was true {when}"
-    stopped = f"does not run; what follows was true {when}"
+        return f"running, status updated {when}"
+    stopped = f"not running, status updated {when}"
     return f"{stopped}; start it: systemctl start edge-node"
 
 
-def _span(seconds: float) -> str:
-    """Return a time as people say it; above two of a unit the larger one counts."""
+def _format_age(seconds: float) -> str:
+    """Format seconds in the largest unit of which there are at least two."""
     for size, unit in ((3600, "h"), (60, "min")):
         if seconds >= 2 * size:
             return f"{seconds / size:.0f} {unit}"
@@ -161,28 +162,28 @@ def _span(seconds: float) -> str:
 
 
 def _rollouts(status: dict[str, Any]) -> list[str]:
-    """Return what is on trial here, and what failed its trial."""
+    """Return lines for the revisions that are baking or have failed."""
     lines = [
-        f"trial   {each['slot']} revision {each['version']}: "
-        f"proves itself when healthy for {each['healthy_for']:g} s"
+        f"baking  {each['slot']} revision {each['version']}: "
+        f"must stay healthy for {each['healthy_for']:g} s"
         for each in status.get("trials", ())
     ]
     for each in status.get("bad", ()):
         about = f"{each['slot']} revision {each['version']}"
-        lines.append(f"bad     {about}: {each.get('reason', '')}")
+        lines.append(f"failed  {about}: {each.get('reason', '')}")
         log = each.get("log", "").splitlines()
         lines += [f"        | {line}" for line in log]
     return lines
 
 
 def _site(site: dict[str, Any]) -> list[str]:
-    """Return how the neighbours are, and who holds what may move."""
-    lines = ["leaving hands over what may move"] if site.get("leaving") else []
+    """Return lines for the neighbours and for the owners of movable slots."""
+    lines = ["leaving moving replicas to neighbours"] if site.get("leaving") else []
     for peer in site.get("peers", ()):
         path = f" ({peer['path']})" if peer["path"] not in {"", "direct"} else ""
-        hub = "" if peer["has_hub"] else ", cut from hub"
+        hub = "" if peer["has_hub"] else ", no hub connection"
         state = peer["state"] + (hub if peer["state"] == "alive" else "")
-        heard = "" if peer["heard"] is None else f", heard {peer['heard']:g} s ago"
+        heard = "" if peer["heard"] is None else f", last seen {peer['heard']:g} s ago"
         reason = f": {peer['reason']}" if peer["reason"] else ""
         lines.append(f"peer    {peer['name']} {state}{path}{heard}{reason}")
     for slot in site.get("slots", ()):
@@ -190,12 +191,12 @@ def _site(site: dict[str, Any]) -> list[str]:
         left = "" if lease is None else f", lease for {lease:g} s"
         why = slot["homeless"] or slot["waits"]
         reason = f": {why}" if why else ""
-        holder = slot["holder"] or "nobody"
+        holder = slot["holder"] or "unassigned"
         lines.append(
-            f"moves   {slot['slot']} {holder}, term {slot['term']}{left}{reason}"
+            f"owner   {slot['slot']} {holder}, term {slot['term']}{left}{reason}"
         )
     switches = site.get("switches", {}).items()
-    return lines + [f"switch  {name}: {why}" for name, why in sorted(switches)]
+    return lines + [f"update  {name}: {why}" for name, why in sorted(switches)]
 
 
 def _labels(labels: dict[str, str]) -> str:
