@@ -117,11 +117,6 @@ class Trials(Struct):
     _timers: dict[str, _Timer] = field(default_factory=dict)
 
     @property
-    def is_watching(self) -> bool:
-        """Return whether there is anything to look at."""
-        return bool(self.book.watched)
-
-    @property
     def bad(self) -> frozenset[tuple[str, int]]:
         """Return (deployment, revision) of each revision that failed on this device."""
         failed = self.book.bad.values()

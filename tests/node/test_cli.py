@@ -54,7 +54,7 @@ def leave(tmp_path):
 def test_leaving_ends_when_all_is_handed_over(leave, capsys):
     """A shutdown goes on from there."""
     assert leave('{"handed_over": true}') == 0
-    assert "nothing that could move runs here" in capsys.readouterr().err
+    assert "no movable replicas are left" in capsys.readouterr().err
 
 
 def test_what_stays_is_named(leave, capsys):
@@ -70,7 +70,7 @@ def test_nobody_leaves_where_no_daemon_runs(tmp_path, capsys):
     with pytest.raises(SystemExit) as ended:
         cli.main(["leave", "--run", str(tmp_path)])
     assert ended.value.code == 1
-    assert "none of" in capsys.readouterr().err
+    assert "no daemon is running" in capsys.readouterr().err
 
 
 def run(*words):
@@ -144,7 +144,7 @@ def test_a_stray_variable_keeps_no_device_down(tmp_path, capsys, monkeypatch):
         cli.main(["run", "--run", str(tmp_path), "--state", str(tmp_path)])
     stray, end = capsys.readouterr().err.splitlines()
     assert "EDGE_NODE_NOPE" in stray
-    assert "belongs to no fleet yet" in end
+    assert "has not joined a fleet yet" in end
 
 
 @pytest.mark.parametrize("join", ["gone.toml", "/dev/null"])

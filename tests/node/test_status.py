@@ -38,7 +38,7 @@ def test_no_daemon_is_a_clear_error(tmp_path):
 def test_a_status_is_told_in_lines():
     """People see what runs and what was refused."""
     told = status.tell(STATUS)
-    assert "runs    web/web.1 revision 2: running, healthy" in told
+    assert "replica web/web.1 revision 2: running, healthy" in told
     assert "refused 3 × deployment: rolled-back" in told
 
 
@@ -57,10 +57,10 @@ def test_a_firewall_in_the_way_is_told_with_the_cure():
 @pytest.mark.parametrize(
     ("known", "said"),
     [
-        ({"running": True, "age": 42.0}, "runs; what follows was true 42 s ago"),
-        ({"age": 300.0}, "does not run; what follows was true 5 min ago; start it:"),
-        ({"age": 30_000.0}, "true 8 h ago; start it: systemctl start edge-node"),
-        ({"age": None}, "true when it was last heard of; start it"),
+        ({"running": True, "age": 42.0}, "running, status updated 42 s ago"),
+        ({"age": 300.0}, "not running, status updated 5 min ago; start it:"),
+        ({"age": 30_000.0}, "updated 8 h ago; start it: systemctl start edge-node"),
+        ({"age": None}, "updated at an unknown time; start it"),
     ],
 )
 def test_a_status_says_how_old_it_is(known, said):
@@ -84,9 +84,9 @@ def test_trials_and_bad_versions_are_told_with_their_last_lines():
     bad = {"slot": "web/web.2", "version": 3, "reason": "unhealthy", "log": "a\nb"}
     trials = [{"slot": "web/web.1", "version": 4, "healthy_for": 10.0}]
     lines = status.tell({**STATUS, "trials": trials, "bad": [bad]}).splitlines()
-    at = lines.index("bad     web/web.2 revision 3: unhealthy")
+    at = lines.index("failed  web/web.2 revision 3: unhealthy")
     assert lines[at + 1 : at + 3] == ["        | a", "        | b"]
-    healthy = "trial   web/web.1 revision 4: proves itself when healthy for 10 s"
+    healthy = "baking  web/web.1 revision 4: must stay healthy for 10 s"
     assert healthy in lines
 
 
@@ -112,8 +112,8 @@ def test_neighbours_are_told_with_path_and_reason():
     """What a person at the device needs when no hub can be asked."""
     dead = {"name": "n3", "state": "dead", "path": "", "reason": "silent for 1.1 s"}
     lines = told(peers=[{"path": "peer", "has_hub": False}, dead])
-    assert "peer    n2 alive, cut from hub (peer), heard 0.1 s ago" in lines
-    assert "peer    n3 dead, heard 0.1 s ago: silent for 1.1 s" in lines
+    assert "peer    n2 alive, cut from hub (peer), last seen 0.1 s ago" in lines
+    assert "peer    n3 dead, last seen 0.1 s ago: silent for 1.1 s" in lines
 
 
 def test_what_may_move_is_told_with_its_holder():
@@ -121,9 +121,9 @@ def test_what_may_move_is_told_with_its_holder():
     mine = {"holder": "n1", "lease_left": 6.2}
     lost = {"slot": "web/web.2", "holder": "", "homeless": "n2: no room"}
     lines = told(slots=[mine, lost], leaving=True)
-    assert "leaving hands over what may move" in lines
-    assert "moves   web/web.1 n1, term 2, lease for 6.2 s" in lines
-    assert "moves   web/web.2 nobody, term 2: n2: no room" in lines
+    assert "leaving moving replicas to neighbours" in lines
+    assert "owner   web/web.1 n1, term 2, lease for 6.2 s" in lines
+    assert "owner   web/web.2 unassigned, term 2: n2: no room" in lines
 
 
 def test_what_others_wrote_cannot_move_the_cursor():

@@ -59,4 +59,7 @@ def test_a_folder_that_the_device_lacks_is_told_in_words():
     """Podman's are those of the kernel."""
     said = b'{"message": "statfs /srv/my films: no such file or directory"}'
     told = podman_api.complaint(podman_api.Reply(500, said))
-    assert told == "there is no /srv/my films on this device: make it, or name a volume"
+    assert (
+        told
+        == "/srv/my films does not exist on this device: create it, or use a volume"
+    )

@@ -118,7 +118,7 @@ def test_a_broken_fill_is_not_told_as_provided(vault):
 def test_all_secrets_together_have_a_limit(vault):
     """One workload's must not push the others out."""
     vault.fill("a", {TOKEN: b"x" * (CAPACITY - 10)}, OWNER, "p")
-    with pytest.raises(RuntimeFailure, match="larger than"):
+    with pytest.raises(RuntimeFailure, match="would exceed"):
         vault.fill("b", {TOKEN: b"x" * 20}, OWNER, "p")
     assert vault.provided().keys() == {"a"} | {"b"} & vault.provided().keys()
 

@@ -27,11 +27,11 @@ def rests(now: float, *, has_clock: bool = True, is_running: bool = False) -> st
 @pytest.mark.parametrize(
     ("now", "said"),
     [
-        ("2026-12-18T06:59", "rests until 2026-12-18 08:00"),
+        ("2026-12-18T06:59", "paused until 2026-12-18 08:00"),
         ("2026-12-18T07:00", ""),
         ("2026-12-18T18:59", ""),
-        ("2026-12-18T19:00", "rests until 2026-12-19 08:00"),
-        ("2026-12-19T19:00", "rests until 2026-12-21 08:00"),
+        ("2026-12-18T19:00", "paused until 2026-12-19 08:00"),
+        ("2026-12-19T19:00", "paused until 2026-12-21 08:00"),
     ],
 )
 def test_a_shop_rests_outside_of_its_hours(now, said):
@@ -42,7 +42,7 @@ def test_a_shop_rests_outside_of_its_hours(now, said):
 def test_without_a_clock_all_stays_as_it_is():
     """What runs runs on, what rests is not started."""
     assert rests(0.0, has_clock=False, is_running=True) == ""
-    assert rests(0.0, has_clock=False) == "waits for a clock"
+    assert rests(0.0, has_clock=False) == "waiting for clock sync"
 
 
 def test_others_run_always():

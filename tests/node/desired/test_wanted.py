@@ -92,7 +92,7 @@ def test_texts_have_the_values_of_this_device():
     (found,) = wanted.configured([replica], standing)
     assert (found.workload.env, found.waits_for) == ({"A": "12 lab"}, "")
     (found,) = wanted.configured([replica], structs.replace(standing, labels={}))
-    assert "lost its label table" in found.waits_for
+    assert "label table is missing" in found.waits_for
 
 
 def test_a_one_time_job_that_fills_a_volume_is_not_done_by_another_device():

@@ -66,7 +66,7 @@ def test_a_member_that_forgot_its_fleet_is_damaged(tmp_path, content, file):
     (tmp_path / devices.ANCHOR).unlink()
     if content is not None:
         (tmp_path / devices.ANCHOR).write_bytes(content)
-    with pytest.raises(Damaged, match="which fleet"):
+    with pytest.raises(Damaged, match="this device's fleet is damaged"):
         opened(tmp_path, file)
 
 

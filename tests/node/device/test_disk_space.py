@@ -24,7 +24,7 @@ def test_a_reserve_of_disk_is_always_left():
 def test_a_disk_is_full_when_no_image_is_fetched_any_more():
     """However large it is; a device that does not know its disk says nothing."""
     least = disk_space.DISK_RESERVE
-    assert "63 MiB are free" in disk_space.fullness(least - MIB, 2 * least)
+    assert "63 MiB free" in disk_space.fullness(least - MIB, 2 * least)
     assert not disk_space.fullness(least, 2 * least)
     assert not disk_space.fullness(0, 0)
 
@@ -36,7 +36,7 @@ def test_a_known_size_leaves_the_reserve_untouched():
     said = disk_space.problem(room, a_workload(), 301 * MIB)
     assert "301 MiB" in said
     assert "364 MiB are free" in said
-    assert "64 MiB stay" in said
+    assert "64 MiB are reserved" in said
 
 
 def test_a_limit_may_exceed_what_is_free_now():

@@ -23,7 +23,7 @@ HELD = {"replicas": {"10.9.8.7 . tcp . 1883 . 5": "240.0.5.2 . 1883"}}
             HELD,
             places.BrokerPlace("240.0.5.2", 1883, TRIED),
         ),
-        (MessageSource("broker", 1883, "a"), {}, "waits for site/broker"),
+        (MessageSource("broker", 1883, "a"), {}, "waiting for site/broker"),
         (
             MessageSource("broker", 8883, "a"),
             HELD,
@@ -34,7 +34,7 @@ HELD = {"replicas": {"10.9.8.7 . tcp . 1883 . 5": "240.0.5.2 . 1883"}}
         (
             MessageSource("other", 1, "a"),
             HELD,
-            "may not call other: write `serves` there, or",
+            "may not call other: add `serves` there, or",
         ),
     ],
 )

@@ -83,7 +83,7 @@ def test_full_disk_keeps_nobody_from_fetching(folder: Path) -> None:
 def test_damaged_file_is_told(folder: Path) -> None:
     """And the daemon starts."""
     (folder / FILE).write_bytes(b"{}")
-    assert "images fetched before stay" in told(collection(folder), "damaged")[0]
+    assert "will not be garbage-collected" in told(collection(folder), "damaged")[0]
 
 
 @pytest.mark.parametrize("is_shared", [False, True])
@@ -97,7 +97,7 @@ def test_removed_or_shared_image_is_ours_no_more(folder: Path, is_shared: bool) 
     asyncio.run(made.remove(ripe, 10.0))
     assert made.stock.images == {}
     assert ("discard", FIRST, ("r.example/web",)) in runtime(made).asked
-    assert told(made, "image")[0].startswith("left" if is_shared else "removed")
+    assert told(made, "image")[0].startswith("kept" if is_shared else "removed")
 
 
 def test_image_that_could_not_be_removed_waits_anew(folder: Path) -> None:

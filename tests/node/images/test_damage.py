@@ -64,7 +64,7 @@ def test_notes_that_are_damaged(tmp_path: Path, left: bytes) -> None:
     """They were written with the layer, and so was the rest."""
     store(tmp_path)
     (tmp_path / "overlay-layers/base.tar-split.gz").write_bytes(left)
-    assert "notes" in damage.look(tmp_path, "base").file
+    assert "metadata" in damage.look(tmp_path, "base").file
 
 
 def test_file_that_only_its_owner_reads(tmp_path: Path) -> None:

@@ -77,7 +77,7 @@ def test_a_pause_is_told_with_its_length_and_its_cause():
     """The sentence does not change while it lasts: reports stay quiet."""
     trail = Trail(failures=4, failed_at=99.0, problem="ended with exit code 2")
     step = next_step.decide(a_case(exited(a_container(WEB)), trail=trail))
-    assert step.reason == "ended with exit code 2; trying again after 4 s"
+    assert step.reason == "ended with exit code 2; retrying after 4 s"
     assert step.wake_at == 103.0
 
 
@@ -156,7 +156,7 @@ def test_the_old_one_leaves_when_the_new_one_is_healthy():
     fresh = Trail(life=current.life, since=99.9)
     step = next_step.decide(a_case(current, replica=NEXT, others=(OLD,), trail=fresh))
     assert (step.actions, step.is_healthy) == ((), False)
-    assert step.reason == "revision 1 serves until it is healthy"
+    assert step.reason == "revision 1 serves until this one is healthy"
     step = next_step.decide(a_case(current, replica=NEXT, others=(OLD,)))
     assert [each.container for each in step.actions] == [OLD.id, OLD.id]
 

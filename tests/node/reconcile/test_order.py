@@ -34,11 +34,11 @@ def status(
 @pytest.mark.parametrize(
     ("statuses", "waits_for"),
     [
-        ([], "waits for db"),
-        ([status("db", healthy=False), status("migrate", "done")], "waits for db"),
-        ([status("db")], "waits for migrate"),
-        ([status("db"), status("migrate")], "waits for migrate"),
-        ([status("db"), status("migrate", "done", 2)], "waits for migrate"),
+        ([], "waiting for db"),
+        ([status("db", healthy=False), status("migrate", "done")], "waiting for db"),
+        ([status("db")], "waiting for migrate"),
+        ([status("db"), status("migrate")], "waiting for migrate"),
+        ([status("db"), status("migrate", "done", 2)], "waiting for migrate"),
         ([status("db"), status("migrate", "done")], ""),
         ([status("db", version=7), status("migrate", "done")], ""),
     ],

@@ -420,13 +420,13 @@ def test_a_port_held_by_a_neighbour_is_named():
     second = a_replica("web/web.2", workload=workload)
     plan = device.plan([a_replica(workload=workload), second])
     assert plan.actions == ()
-    assert "8080/tcp is held by web/web.1" in plan.statuses[1].reason
+    assert "8080/tcp is in use by web/web.1" in plan.statuses[1].reason
 
 
 def test_what_rests_is_stopped_and_starts_again_at_once():
     """Its container stays, and nothing of it counts as a failure."""
     device = ready(a_replica())
-    resting = replace(a_replica(), rests="rests until 08:00")
+    resting = replace(a_replica(), rests="paused until 08:00")
     assert kinds(device.plan([resting])) == [Stop]
     (status,) = device.settle([resting]).statuses
     assert (status.state, status.healthy) == ("ready", True)

@@ -52,7 +52,7 @@ def test_the_new_one_starts_and_the_old_one_is_left_alone():
     plan = device.settle(BOTH)
     assert shown(device, 1) == before
     assert [each.version for each in plan.statuses] == [2]
-    assert plan.statuses[0].reason == "beside revision 1"
+    assert plan.statuses[0].reason == "running alongside revision 1"
     assert len(device.model.running(SLOT)) == 2
 
 
@@ -153,7 +153,7 @@ def test_the_status_says_how_the_old_one_is():
         plan = device.plan(BOTH)
     (status,) = plan.statuses
     assert status.healthy
-    assert status.reason.startswith("beside revision 1, which is ")
+    assert status.reason.startswith("running alongside revision 1, which is ")
 
 
 def test_a_chain_of_one_copy_holds_up_the_other_one():

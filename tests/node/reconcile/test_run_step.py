@@ -142,7 +142,7 @@ def test_a_job_waits_for_what_it_lacks(device):
     neighbour = a_replica("db/db.1", workload=a_workload(ports=(a_port(80),)))
     device.model.add(a_container(neighbour))
     blocked = device.look(neighbour, job(ports=(a_port(80),)))
-    assert "held by db/db.1" in blocked.statuses[-1].reason
+    assert "in use by db/db.1" in blocked.statuses[-1].reason
     other = image()
     platform = replace(other.platforms[0], architecture="riscv64")
     foreign = job(image=replace(other, platforms=(platform,)))
@@ -184,7 +184,7 @@ def test_steps_follow_each_other_in_one_run(device):
     device.work(*flow)
     (sending,) = device.model.running("web/send.1")
     assert sending.attempt.run == "web/send@2027-01-15T08:16:40Z"
-    with pytest.raises(ConfigError, match="has not ended"):
+    with pytest.raises(ConfigError, match="has not finished"):
         device.runs.call("web/web.1")
     device.model.add(exited(sending, 3, exited_at=9))
     plan = device.work(*flow)
@@ -198,7 +198,7 @@ def test_a_service_waits_for_its_migration(device):
     migrate = evening(name="migrate")
     web = a_replica(workload=a_workload(needs=("migrate",)))
     plan = device.work(migrate, web)
-    assert plan.statuses[-1].reason == "waits for migrate"
+    assert plan.statuses[-1].reason == "waiting for migrate"
     (running,) = device.model.running("web/migrate.1")
     device.model.add(exited(running, 0, exited_at=9))
     device.work(migrate, web)
@@ -230,7 +230,7 @@ def test_a_step_waits_for_a_job_that_has_no_place_here(device):
     """An alarm without its cause would be a false one."""
     plan = device.work(evening("collect:failed", name="alarm"))
     assert not device.model.containers
-    assert plan.statuses[0].reason == "waits for its turn"
+    assert plan.statuses[0].reason == "waiting for earlier steps"
 
 
 def test_a_version_that_came_back_is_as_it_was(device):

@@ -31,7 +31,7 @@ def test_a_place_is_within_the_limits_of_its_own_version():
         ("web/web.3", ""),
         ("web/web.4", "the operator signed 3 replicas"),
         ("web/web@n1", "the operator signed 3 replicas"),
-        ("web/db.1", "the slot is another workload's"),
+        ("web/db.1", "the slot belongs to another workload"),
     ],
 )
 def test_a_slot_is_one_that_was_signed(slot, problem):
@@ -46,7 +46,7 @@ def test_a_slot_is_one_that_was_signed(slot, problem):
     ("slot", "problem"),
     [
         ("web/web~home", ""),
-        ("web/web~shop", "the slot is another site's"),
+        ("web/web~shop", "the slot belongs to another site"),
         ("web/web.1", "the operator signed one for each site"),
     ],
 )

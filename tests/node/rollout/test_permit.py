@@ -134,7 +134,7 @@ def test_device_that_is_not_reached_counts_as_missing_until_it_is_given_up() -> 
     """It may be stopped behind a broken cable; but not for ever."""
     gone = other("n9", is_reached=False, since=NOW - 100.0)
     turn = permit().step(moment(gone), [], NOW)
-    assert turn.waits == "waiting for neighbours: n9 is not reached"
+    assert turn.waits == "waiting for neighbours: n9 is unreachable"
     assert permit().step(moment(gone, patience=90.0), [], NOW).is_granted
 
 
@@ -257,7 +257,7 @@ def test_device_stops_nothing_until_what_it_may_have_promised_is_over() -> None:
     machine, around = permit(started_at=NOW), moment(other("n9"))
     said = answers(machine.step(around, [], NOW + 1.0).messages)
     turn = machine.step(around, said, NOW + 1.1)
-    assert turn.waits == "waiting for neighbours: hearing them first"
+    assert turn.waits == "waiting for neighbours: just started"
     assert turn.wake_at is not None
     assert turn.wake_at <= NOW + PROMISE_FOR
 

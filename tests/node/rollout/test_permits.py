@@ -206,7 +206,7 @@ def test_holders_of_movable_slots_count_though_they_say_nothing() -> None:
     dead = Peer(device=OTHER, name="n2", state="dead", since=NOW - 10)
     seen = replace(seen, view=View(at=NOW, peers={OTHER: dead}))
     outcome = machine.step(seen, [], NOW)
-    assert outcome.waits == {WEB: "waiting for neighbours: n2 is not reached"}
+    assert outcome.waits == {WEB: "waiting for neighbours: n2 is unreachable"}
     elsewhere = replace(seen, owners={Slot("web/web.2"): "d-3"})
     assert machine.step(elsewhere, [], NOW + 1).granted
 

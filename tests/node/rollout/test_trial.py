@@ -62,7 +62,7 @@ def test_a_stretch_of_health_proves_a_version():
     assert trials.wake_at() == 110.0
     assert trials.look([WELL], 110.0).proved == (SLOT,)
     assert trials.is_proved(SLOT, 2)
-    assert not trials.is_watching
+    assert not trials.book.watched
 
 
 def test_a_break_begins_the_stretch_anew():
@@ -125,7 +125,7 @@ def test_how_the_version_before_does_says_nothing():
 def test_a_bad_version_is_told_with_its_reason_and_its_last_lines():
     """Advice for the hub and the operator."""
     sealed = a.model.SealedText(box="box", keys={})
-    trials = condemned(words=LastWords(plain="boom", sealed=sealed))
+    trials = condemned(log=LastWords(plain="boom", sealed=sealed))
     assert trials.bad == {("web", 2)}
     assert trials.is_bad(SLOT, 2)
     assert trials.given_up == {(SLOT, 2)}
@@ -134,7 +134,7 @@ def test_a_bad_version_is_told_with_its_reason_and_its_last_lines():
     assert (failure.version, failure.at, failure.sealed_log) == (2, a.NOW, sealed)
     assert trials.last_lines(failure) == "boom"
     assert failure.reason == "unhealthy: answered 500"
-    assert not trials.is_watching
+    assert not trials.book.watched
 
 
 def test_what_is_not_on_trial_cannot_be_condemned():
@@ -148,7 +148,7 @@ def test_what_is_not_on_trial_cannot_be_condemned():
 def test_without_a_way_back_a_bad_version_may_still_prove_itself():
     """It is told, tried on, and forgiven."""
     trials = condemned(NO_WAY_BACK)
-    assert trials.is_watching
+    assert trials.book.watched
     assert not trials.look([SICK], 100.0).failing
     assert trials.wake_at() is None
     trials.look([WELL], 200.0)
@@ -187,7 +187,7 @@ def test_what_proved_itself_stays_proved_over_going_back():
     """The version before is known to be good."""
     trials = Trials(book=Book(proved={SLOT: 1}))
     trials.enter({SLOT: TERMS}, {"web": 2})
-    assert trials.is_watching
+    assert trials.book.watched
     assert trials.is_proved(SLOT, 1)
     trials.enter({}, {"web": 2})
     assert trials.book == Book()
@@ -236,7 +236,7 @@ def test_starts_before_it_has_begun_are_not_held_against_it():
     trials.begin("web/other.1", 2)
     for _ in range(trial.STARTS_MAX):
         trials = restarted(trials)
-    assert trials.is_watching
+    assert trials.book.watched
     assert not trials.failures()
 
 
@@ -246,7 +246,7 @@ def test_the_third_start_makes_it_bad():
     trials.begin(SLOT, 2)
     for _ in range(trial.STARTS_MAX - 1):
         trials = restarted(trials)
-        assert trials.is_watching
+        assert trials.book.watched
     trials = restarted(trials)
     assert trials.is_bad(SLOT, 2)
     assert "started 3 times" in trials.failures()[0].reason
@@ -256,7 +256,7 @@ def test_a_verdict_survives_a_restart():
     """Or the device would try a bad version after each power cut."""
     after = restarted(condemned())
     assert after.is_bad(SLOT, 2)
-    assert not after.is_watching
+    assert not after.book.watched
 
 
 def test_only_the_newest_failures_keep_their_lines():
@@ -275,7 +275,7 @@ def test_only_the_newest_failures_keep_their_lines():
 
 def test_a_damaged_book_is_named():
     """Whoever reads it decides what nothing means."""
-    with pytest.raises(WireError, match="on trial"):
+    with pytest.raises(WireError, match="bake time"):
         trial.decode(b'{"watched": 1}')
 
 
@@ -283,7 +283,7 @@ def test_a_deployment_without_a_rollout_is_not_watched():
     """It runs everywhere at once, as it always did."""
     assert trial.terms_of(a.deployment(), has_way_back=True) is NO_TERMS
     trials = entered(NO_TERMS)
-    assert not trials.is_watching
+    assert not trials.book.watched
     made = a.deployment(version=2, rollout=a.rollout(progress_deadline=60.0))
     assert trial.terms_of(made, has_way_back=True) == TERMS
 
@@ -300,7 +300,7 @@ def test_a_version_is_proved_only_by_one_whole_stretch(turns, terms):
         now += gap
         if is_restart:
             trials, well_since = restarted(trials, terms), None
-        if not trials.is_watching:
+        if not trials.book.watched:
             break
         is_well = look is not None and look.is_healthy
         well_since = (now if well_since is None else well_since) if is_well else None
@@ -320,12 +320,12 @@ def test_a_trial_that_began_always_ends(turns):
     trials.begin(SLOT, 2)
     for gap, look, is_restart in turns:
         now += gap
-        if is_restart and trials.is_watching:
+        if is_restart and trials.book.watched:
             trials, starts = restarted(trials), starts + 1
         found = trials.look([look] if look else [], now)
         if found.failing or found.proved:
             return
-    if trials.is_watching:
+    if trials.book.watched:
         assert starts < trial.STARTS_MAX
         trials.look([STARTING], now)
         assert trials.look([STARTING], now + TERMS.deadline).failing

@@ -66,11 +66,11 @@ def test_a_new_version_is_on_trial_before_it_is_switched_to(folder):
     """And stays so over a restart; the version before is a way back."""
     who = on_trial(folder)
     assert versions(who) == [2]
-    assert who.staged.trials.is_watching
+    assert who.staged.trials.book.watched
     assert events(who) == ["trial"]
     again = agent(folder)
     assert versions(again) == [2]
-    assert again.staged.trials.is_watching
+    assert again.staged.trials.book.watched
     assert who.device.store.deployment("web", 1) == OLD
 
 
@@ -147,7 +147,7 @@ def test_without_the_version_before_a_bad_one_is_tried_on(folder):
     who = on_trial(folder, fallback=0)
     who.condemn(SLOT, "unhealthy", "")
     assert versions(who) == [2]
-    assert who.staged.trials.is_watching
+    assert who.staged.trials.book.watched
     assert events(who) == ["trial", "bad"]
 
 
@@ -274,7 +274,7 @@ def test_what_cannot_be_put_on_trial_is_not_switched_to(folder):
     second = [a.signed(newest()), assigned(who, a.place(SLOT, 2), seq=2)]
     who.receive(envelope.bundle(second))
     assert versions(who) == [1]
-    assert not who.staged.trials.is_watching
+    assert not who.staged.trials.book.watched
     del who.device.store.write_trials
     assert who.can_catch_up()
     assert versions(who) == [2]
@@ -296,7 +296,7 @@ def test_a_start_on_a_full_disk_goes_on_watching(folder):
     on_trial(folder)
     with full_disk():
         again = agent(folder)
-        assert again.staged.trials.is_watching
+        assert again.staged.trials.book.watched
         found = again.watch([look(is_healthy=False, is_unhealthy=True)], 0.0)
         assert SLOT in found.failing
         again.condemn(SLOT, found.failing[SLOT], "")
@@ -323,7 +323,7 @@ def test_a_proof_that_could_not_be_written_counts_until_the_next_start(folder):
     with full_disk():
         assert who.watch([look()], 10.0).proved
     assert who.replicas()[0].is_proved
-    assert agent(folder).staged.trials.is_watching
+    assert agent(folder).staged.trials.book.watched
 
 
 @pytest.mark.parametrize("rotten", [b"", b"rotten", b"{}"])
@@ -333,7 +333,7 @@ def test_damaged_trials_are_begun_anew(folder, rotten):
     (folder / "trials.json").write_bytes(rotten)
     again = agent(folder)
     assert versions(again) == [2]
-    assert again.staged.trials.is_watching
+    assert again.staged.trials.book.watched
     assert not report(again).failures
 
 
@@ -385,7 +385,7 @@ def test_a_slot_is_taken_over_in_the_version_its_holder_had(folder, had, runs):
     assert versions(who) == [runs]
     assert who.version(SLOT) == runs
     assert who.version("web/web.9") == 0
-    assert who.staged.trials.is_watching is (runs == 2)
+    assert bool(who.staged.trials.book.watched) is (runs == 2)
 
 
 WAITS = SiteWord()
@@ -408,7 +408,7 @@ def test_a_copy_runs_on_until_the_neighbours_let_it_be_stopped(folder):
     who = asked(folder, WAITS)
     assert versions(who) == [1]
     assert [each.version for each in who.standbys()] == [2]
-    assert not who.staged.trials.is_watching
+    assert not who.staged.trials.book.watched
     who.site = ALONE
     who.decide()
     assert versions(who) == [2]

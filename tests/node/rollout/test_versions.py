@@ -55,8 +55,8 @@ def test_the_first_wave_may_change_at_once():
 def test_a_later_wave_is_closed_until_it_is_opened(held):
     """A hub that names every device in wave 1 is refused, for a new slot as well."""
     problem = ask(3, held).problem
-    assert "for wave 2 of 2 here" in problem
-    assert "fewer than 1 device of the wave" in problem
+    assert "in wave 2 of 2" in problem
+    assert "fewer than 1 device of the previous wave" in problem
 
 
 def test_proof_of_the_wave_before_opens_it():
@@ -84,8 +84,8 @@ def test_a_word_on_another_version_has_no_effect():
 def test_what_is_bad_here_does_not_come_back():
     """Whoever proved it elsewhere."""
     known = Staging(proofs=reports(CANARY), bad=frozenset({("web", 3)}))
-    assert "failed its trial here" in ask(3, 2, known).problem
-    assert "failed its trial here" in ask(3, 0, known, node=CANARY).problem
+    assert "already failed on this device" in ask(3, 2, known).problem
+    assert "already failed on this device" in ask(3, 0, known, node=CANARY).problem
 
 
 def test_what_was_aborted_does_not_go_on():
@@ -132,7 +132,7 @@ def test_the_version_to_go_back_to_may_be_placed(held):
 
 def test_going_back_needs_a_cause():
     """The hub's word alone takes nothing back."""
-    assert "nobody says that revision 3 failed" in ask(2, 3).problem
+    assert "no device reports that revision 3 failed" in ask(2, 3).problem
     causes = (
         Staging(bad=frozenset({("web", 3)})),
         Staging(proofs=reports("n7", is_bad=True)),
@@ -153,7 +153,7 @@ def test_where_a_failure_only_pauses_others_stay():
 @pytest.mark.parametrize("version", [1, 4, 99])
 def test_everything_else_is_refused(version):
     """Neither older ones nor invented ones."""
-    assert f"revision {version} of it, 3 is held" in ask(version, 2).problem
+    assert f"revision {version}, but the newest is 3" in ask(version, 2).problem
 
 
 def test_a_switch_waits_for_its_window_and_a_new_slot_does_not():

@@ -171,7 +171,9 @@ def test_the_next_one_is_skipped_while_one_runs():
     device.turn()
     device.wait(3600)
     device.turn()
-    assert "is skipped: shop/migrate@2027-01-15T09:00Z has not ended" in device.told[-1]
+    assert (
+        "is skipped: shop/migrate@2027-01-15T09:00Z has not finished" in device.told[-1]
+    )
     device.end(0)
     device.turn()
     assert sum(device.starts.values()) == 1
@@ -315,7 +317,7 @@ def test_what_hands_on_too_much_has_failed():
     device.turn()
     device.end(0)
     device.turn(handed=2**30)
-    assert "more than 64 MiB: write that into a volume" in device.told[-1]
+    assert "exceeds 64 MiB: write it to a volume instead" in device.told[-1]
 
 
 STRICT = replace(HOURLY, is_strict=True, note="")

@@ -39,7 +39,7 @@ def test_a_full_inbox_takes_no_more(tmp_path, monkeypatch):
     box = Inbox(tmp_path)
     box.put("", b"1")
     box.put("", b"2")
-    with pytest.raises(StoreError, match="2 wait"):
+    with pytest.raises(StoreError, match="2 queued"):
         box.put("", b"3")
     box.close(1, is_done=True)
     assert box.put("", b"3") == 3

@@ -85,11 +85,11 @@ def test_a_damaged_record_is_set_aside_and_told(runs, tmp_path, told):
 
 def test_a_call_needs_a_job_that_rests(runs):
     """Its name is told to whoever called."""
-    with pytest.raises(ConfigError, match="it is no job"):
+    with pytest.raises(ConfigError, match="not a job"):
         runs.call("web/other.1")
     look(runs, Run(called=True))
     assert runs.call(SLOT) == "web/web@2027-01-15T08:00:00Z"
-    with pytest.raises(ConfigError, match="has not ended"):
+    with pytest.raises(ConfigError, match="has not finished"):
         runs.call(SLOT)
 
 
@@ -97,13 +97,13 @@ def test_a_call_hands_a_function_its_message(runs):
     """Which counts as any other: it is run once, and kept aside if that fails."""
     hello = Message(topic="press/7", payload=b"hello")
     look(runs, Run(called=True))
-    with pytest.raises(ConfigError, match="without one"):
+    with pytest.raises(ConfigError, match="not a function"):
         runs.call(SLOT, hello)
     look(runs, Run(http=8095))
     name = runs.call(SLOT, hello)
     assert name == "web/web@m1"
     assert runs.message_of(SLOT, name) == hello
-    with pytest.raises(ConfigError, match="is not kept here"):
+    with pytest.raises(ConfigError, match="is no longer stored"):
         runs.message_of(SLOT, "web/web@m2")
 
 
@@ -196,7 +196,7 @@ def test_a_job_that_floods_its_output_is_killed_and_the_room_given_back(runs):
     runs.turn([due], [running], frozenset(), {})
     assert runs.stands[SLOT].is_immediate
     finish(runs, due)
-    assert "more than 64 MiB" in runs.stands[SLOT].reason
+    assert "exceeds 64 MiB" in runs.stands[SLOT].reason
     assert not folder.exists()
 
 

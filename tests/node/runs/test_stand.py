@@ -40,7 +40,7 @@ def past(**changes) -> Past:
         (ONCE, past(state="running"), "running", False, ""),
         (ONCE, past(state="running", attempts=2), "running", False, "attempt 2 of 3"),
         (ONCE, past(since=995.0, reason="no disk"), "backing-off", False,
-         "attempt 1 of 3: no disk; trying again after 10 s"),
+         "attempt 1 of 3: no disk; retrying after 10 s"),
     ],
 )  # fmt: skip
 def test_a_job_is_told_in_a_word_and_a_sentence(job, run, state, is_healthy, reason):
@@ -69,7 +69,7 @@ def test_nothing_is_called_done_that_nobody_ran():
 def test_a_job_without_a_clock_waits_for_one():
     """It is asked for again soon."""
     found = of(DAILY, now=replace(NOW, has_clock=False))
-    assert (found.state, found.reason) == ("waiting", "waits for a clock")
+    assert (found.state, found.reason) == ("waiting", "waiting for clock sync")
     assert found.wake_at == NOW.since_boot + stands.CLOCK_AGAIN
 
 
@@ -99,7 +99,7 @@ def test_a_zone_that_the_device_lacks_is_a_failure():
     """The operator's machine may still know it; here the job would never be due."""
     found = of(replace(DAILY, run=Run(at="0 2 * * *", zone="US/Pacific-New")))
     assert (found.state, found.is_healthy) == ("failed", False)
-    assert "does not know the zone US/Pacific-New" in found.reason
+    assert "US/Pacific-New is not installed" in found.reason
 
 
 def test_programs_are_told_the_next_run_and_the_last_that_is_over():

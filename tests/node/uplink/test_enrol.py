@@ -132,13 +132,13 @@ def test_a_join_file_that_stays_is_said(device):
         enrol.forget(Path("/proc/version"), JOIN, device.ledger)
     assert str(caught.value) == (
         "cannot remove /proc/version: Operation not permitted; "
-        "remove it yourself: whoever holds this join file can add devices"
+        "remove it yourself: anyone with this join file can add devices"
     )
 
 
 def test_no_device_is_called_hub(device):
     """A broker that knows no capital letters would take it for the hub."""
-    with pytest.raises(ConfigError, match="brokers take it for the hub"):
+    with pytest.raises(ConfigError, match="reserved for the hub"):
         enrol.enrol(device, JOIN, "hub", [NOBODY])
 
 

@@ -51,7 +51,7 @@ def test_a_full_device_says_so():
     count = cable.LAST - cable.FIRST + 1
     for number in range(count):
         places.allot(a_replica(), f"c{number}", "web")
-    with pytest.raises(ConfigError, match=f"web/web.1 an address: {count} containers"):
+    with pytest.raises(ConfigError, match=f"web/web.1 an address: all {count} "):
         places.allot(a_replica(), "one more", "web")
 
 

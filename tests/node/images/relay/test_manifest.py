@@ -19,7 +19,7 @@ def test_manifest_is_what_was_signed() -> None:
     """Any other is refused, whatever it says."""
     found = manifest.read(BODY, DIGEST)
     assert (found.config.size, found.layers) == (7, (Layer("l", 9),))
-    with pytest.raises(WireError, match="came instead of"):
+    with pytest.raises(WireError, match="instead of"):
         manifest.read(BODY + b" ", DIGEST)
 
 

@@ -136,7 +136,7 @@ def test_disk_is_never_filled(tmp_path: Path) -> None:
     short = {"store": str(tmp_path), "reserve": 2**60}
     with (
         opened(answering(breaking), Clock(), **short) as (source, _),
-        pytest.raises(RuntimeFailure, match="stay free"),
+        pytest.raises(RuntimeFailure, match="reserved"),
     ):
         list(source.read(DIGEST, 0))
 
@@ -214,7 +214,7 @@ def test_quick_layer_is_never_written_down(tmp_path: Path) -> None:
 def test_wrong_bytes_that_were_kept_are_found_and_fetched_anew(tmp_path: Path) -> None:
     """A registry, or its mirror, was damaged when they came."""
     came(tmp_path, [], bytes(len(LONG)), most=2_500_000)
-    with pytest.raises(TemporaryError, match="other bytes came"):
+    with pytest.raises(TemporaryError, match="digest mismatch"):
         came(tmp_path, [])
     assert came(tmp_path, []) == LONG
 
