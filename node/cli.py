@@ -1,7 +1,7 @@
 """``edge-node``: run the device daemon, or show its status.
 
-Exit codes: 0 ok, 1 failure (also if the daemon has written no status), 2 usage, 4 not
-allowed (the fleet refused this device), 5 hub unreachable.
+Exit codes: 0 ok, 1 failure (also if the daemon has written no status), 2 usage,
+4 not allowed (the fleet refused this device), 5 hub unreachable.
 """
 
 # Keep imports light: every command on a device pays for them.

@@ -181,7 +181,7 @@ def _site(site: dict[str, Any]) -> list[str]:
     lines = ["leaving moving replicas to neighbours"] if site.get("leaving") else []
     for peer in site.get("peers", ()):
         path = f" ({peer['path']})" if peer["path"] not in {"", "direct"} else ""
-        hub = "" if peer["has_hub"] else ", no hub connection"
+        hub = "" if peer["has_hub"] else ", cut from hub"
         state = peer["state"] + (hub if peer["state"] == "alive" else "")
         heard = "" if peer["heard"] is None else f", last seen {peer['heard']:g} s ago"
         reason = f": {peer['reason']}" if peer["reason"] else ""

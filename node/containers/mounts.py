@@ -34,7 +34,7 @@ def mount_of(mountinfo: str, path: str) -> Mount | None:
 def names_of(mountinfo: str, path: str) -> tuple[str, ...]:
     """Return every path that shows the same folder: a disk may be mounted twice.
 
-    ``path`` itself comes first, and is there whatever the list says.
+    ``path`` itself comes first, even if no mount matches it.
     """
     origins = [each for line in mountinfo.splitlines() if (each := _origin(line))]
     above = [each for each in origins if _is_at_or_below(path, each.point)]

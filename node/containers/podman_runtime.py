@@ -423,7 +423,7 @@ class PodmanRuntime:
 
     def _remove(self, container: str) -> None:
         with self._image_volumes.removing(container) as is_disposable:
-            # Docker's word for it is "v"; here that would be ignored.
+            # Docker's API calls this "v", which this API ignores.
             volumes = "true" if is_disposable else "false"
             query = {"force": "true", "timeout": "0", "volumes": volumes}
             request = Call("DELETE", f"/containers/{container}", query=query)

@@ -2,7 +2,7 @@
 
 `edge.trust.host` rejects their default paths. A device may be configured differently,
 and symlinks and mounts add more paths. Accepted documents are not checked again:
-`Intake` checks new ones, and a container gets its masks when it is created.
+`DocumentVerifier` checks new ones, and a container gets its masks when it is created.
 """
 
 import os

@@ -60,7 +60,7 @@ def only_file(archive: bytes) -> str:
 
 
 def _find(text: str, word: str) -> list[str] | None:
-    """Return the fields of the first line named ``word``, or numbered so."""
+    """Return the fields of the first entry with this name or number."""
     lines = [line.split(":") for line in text.splitlines()]
     valid = [
         line for line in lines if len(line) >= FIELDS_MIN and line[UID].isdecimal()

@@ -137,7 +137,7 @@ class Vault:
             raise self._failure("wipe", error) from error
 
     def _make(self, folder: Path) -> None:
-        """Make a folder below the root, passable whatever the umask says."""
+        """Make a folder below the root, traversable regardless of the umask."""
         if folder == self.root or folder.is_dir():
             return
         self._make(folder.parent)

@@ -1,7 +1,8 @@
 #!/bin/sh
-# Joins a container to its device by a cable of its own. Podman's runtime calls this
-# before the first process of each container with an annotation tutti.address, at each
-# start. Where it fails, the container does not start. Few programs: they cost the time.
+# OCI hook: connects a container to its device with a veth pair. It runs at every start
+# of a container that has the annotation tutti.address, before its first process. If it
+# fails, the container does not start. It runs few programs, as each delays the start.
+# Installed hook files name this path, so do not rename the file.
 set -e
 read -r state || [ "$state" ]
 pid=${state##*'"pid":'} pid=${pid%%[,\}]*}
@@ -14,7 +15,7 @@ esac
 inside=fd54:7574:7469:
 
 cd /proc/sys/net
-value() { # the first figure: the kernel tells it alone to who reads byte by byte
+value() { # only the first digit: the shell reads sysctls byte by byte
     read -r now <"$1" || :
 }
 turn_on() {
@@ -22,7 +23,7 @@ turn_on() {
     [ "$now" = 1 ] || echo 1 >"$1"
 }
 turn_on ipv4/ip_forward
-# Who answers many short calls would fill the table of connections with closed ones.
+# Many short connections would fill the conntrack table with closed ones.
 closed=netfilter/nf_conntrack_tcp_timeout_time_wait now=0
 [ ! -e "$closed" ] || value "$closed"
 [ "$now" != 1 ] || [ "$(cat "$closed")" != 120 ] || echo 30 >"$closed"
@@ -31,7 +32,7 @@ delete='' six='' six_inside='' now=1
 [ ! -e ipv6/conf/all/disable_ipv6 ] || value ipv6/conf/all/disable_ipv6
 if [ "$now" = 0 ]; then
     value ipv6/conf/all/forwarding
-    # Who forwards forgets what its router told it, unless told to go on listening.
+    # With forwarding on, router advertisements are ignored unless accept_ra is 2.
     [ "$now" = 1 ] || for each in ipv6/conf/*/accept_ra; do
         value "$each"
         [ "$now" != 1 ] || echo 2 >"$each"
