@@ -39,35 +39,35 @@ class Share(Struct, frozen=True, kw_only=True):
     """Revision changes that wait for their maintenance window."""
 
 
-def share(current: Places, assignment: Assignment | None, signed_limits: Law) -> Share:
+def share(current: Places, assignment: Assignment | None, rules: Law) -> Share:
     """Return the slots to run after applying the hub's assignment to ``current``.
 
     A slot that failover has moved is not counted as a refusal if the hub omits it.
     """
-    status = signed_limits.standing
+    status = rules.standing
     if status.is_revoked or not status.is_ready:
         return Share(places={})
-    valid = _still_valid(current, signed_limits)
+    valid = _still_valid(current, rules)
     if assignment is None:
         return Share(places=valid)
     offered = {place.slot: place for place in assignment.replicas}
-    accepted = _accept_offered(valid, offered, signed_limits)
+    accepted = _accept_offered(valid, offered, rules)
     retained = {
         slot: place
         for slot, place in valid.items()
-        if slot not in offered and not _has_cause(place, signed_limits)
+        if slot not in offered and not _has_cause(place, rules)
     }
     slots = {*retained, *offered, *status.settled.ours} - status.settled.others
     present = {(deployment_of(slot), workload_of(slot)) for slot in slots}
     retained = {
         slot: place
         for slot, place in retained.items()
-        if not _has_lost_service(place, present, signed_limits)
+        if not _has_lost_service(place, present, rules)
     }
     refused = tuple(
         _takes_away(place)
         for slot, place in retained.items()
-        if slot not in status.settled.slots and not _is_extra(place, signed_limits)
+        if slot not in status.settled.slots and not _is_extra(place, rules)
     )
     return Share(
         places={**retained, **accepted.places},
@@ -76,13 +76,13 @@ def share(current: Places, assignment: Assignment | None, signed_limits: Law) ->
     )
 
 
-def moved(validated: Share, before: Places, signed_limits: Law) -> Share:
+def moved(validated: Share, before: Places, rules: Law) -> Share:
     """Add the slots that this device took over, and drop those that it handed over.
 
     Takeovers are checked against the signed limits too. A slot that was here and that
     the assignment removed for a valid cause is not added back.
     """
-    settled = signed_limits.standing.settled
+    settled = rules.standing.settled
     places = {
         slot: each
         for slot, each in validated.places.items()
@@ -93,8 +93,8 @@ def moved(validated: Share, before: Places, signed_limits: Law) -> Share:
         if slot in places:
             places[slot] = msgspec.structs.replace(places[slot], term=term)
         elif slot not in before:
-            place = _taken_over(slot, term, signed_limits)
-            problem = limits.beyond(place, signed_limits)
+            place = _taken_over(slot, term, rules)
+            problem = limits.beyond(place, rules)
             if problem is None:
                 places[slot] = place
             else:
@@ -103,21 +103,19 @@ def moved(validated: Share, before: Places, signed_limits: Law) -> Share:
     return Share(places=places, refused=tuple(refused), later=later)
 
 
-def taken_over(
-    slots: Mapping[str, int], signed_limits: Law
-) -> tuple[ReplicaPlace, ...]:
+def taken_over(slots: Mapping[str, int], rules: Law) -> tuple[ReplicaPlace, ...]:
     """Return other devices' slots as they would run here after a takeover."""
-    return tuple(_taken_over(slot, term, signed_limits) for slot, term in slots.items())
+    return tuple(_taken_over(slot, term, rules) for slot, term in slots.items())
 
 
-def _taken_over(slot: str, term: int, signed_limits: Law) -> ReplicaPlace:
+def _taken_over(slot: str, term: int, rules: Law) -> ReplicaPlace:
     name = deployment_of(slot)
-    newest, status = signed_limits.deployments.get(name), signed_limits.standing
+    newest, status = rules.deployments.get(name), rules.standing
     version = 0
     if newest is not None:
         last_revision = status.settled.versions.get(slot, 0)
         version = versions.taken_up(
-            newest, last_revision, signed_limits.revisions, status.staging, status.name
+            newest, last_revision, rules.revisions, status.staging, status.name
         )
     return ReplicaPlace(
         slot=slot,
@@ -128,14 +126,14 @@ def _taken_over(slot: str, term: int, signed_limits: Law) -> ReplicaPlace:
     )
 
 
-def _accept_offered(valid: Places, offered: Places, signed_limits: Law) -> Share:
+def _accept_offered(valid: Places, offered: Places, rules: Law) -> Share:
     """Return the offered slots within limits; a refused one keeps its revision."""
     accepted: dict[str, ReplicaPlace] = {}
     deferred: dict[str, ReplicaPlace] = {}
     refused: list[Refused] = []
     for slot, place in sorted(offered.items()):
         current = valid.get(slot)
-        decision = _check_offer(place, current, signed_limits)
+        decision = _check_offer(place, current, rules)
         if isinstance(decision, Refused):
             refused.append(decision)
         elif decision.is_later:
@@ -148,12 +146,12 @@ def _accept_offered(valid: Places, offered: Places, signed_limits: Law) -> Share
 
 
 def _check_offer(
-    place: ReplicaPlace, current: ReplicaPlace | None, signed_limits: Law
+    place: ReplicaPlace, current: ReplicaPlace | None, rules: Law
 ) -> Refused | versions.Ruling:
     """Return whether the hub may put this revision into the slot."""
     newest, status = (
-        signed_limits.deployments.get(place.deployment),
-        signed_limits.standing,
+        rules.deployments.get(place.deployment),
+        rules.standing,
     )
     if newest is None:
         problem = f"this device has no signed deployment {place.deployment!r}"
@@ -164,55 +162,50 @@ def _check_offer(
     if (
         current is not None
         and current.version == place.version
-        and not signed_limits.signed(place)
+        and not rules.signed(place)
     ):
         return decision  # its document was lost, so leave it running
-    return limits.beyond(place, signed_limits) or decision
+    return limits.beyond(place, rules) or decision
 
 
-def _still_valid(current: Places, signed_limits: Law) -> dict[str, ReplicaPlace]:
+def _still_valid(current: Places, rules: Law) -> dict[str, ReplicaPlace]:
     """Return the current slots that no signed document has ended."""
     return {
         slot: place
         for slot, place in sorted(current.items())
-        if place.deployment in signed_limits.deployments  # no tombstone
-        and _is_within(place, signed_limits)
+        if place.deployment in rules.deployments  # no tombstone
+        and _is_within(place, rules)
     }
 
 
-def _is_within(place: ReplicaPlace, signed_limits: Law) -> bool:
+def _is_within(place: ReplicaPlace, rules: Law) -> bool:
     """Return whether a running replica is still within its signed limits.
 
     An older revision stays until the hub assigns the newer one, but only within its own
     limits: a label change takes effect without the hub.
     """
-    return (
-        signed_limits.signed(place) is None
-        or limits.beyond(place, signed_limits) is None
-    )
+    return rules.signed(place) is None or limits.beyond(place, rules) is None
 
 
-def _has_cause(place: ReplicaPlace, signed_limits: Law) -> bool:
+def _has_cause(place: ReplicaPlace, rules: Law) -> bool:
     """Return whether the hub may move this replica away."""
-    newest = signed_limits.deployments[place.deployment]
+    newest = rules.deployments[place.deployment]
     is_old = newest.version > place.version
-    is_drained = signed_limits.standing.scheduling == "drained"
-    is_spare = place.slot not in signed_limits.standing.planned and _is_extra(
-        place, signed_limits
-    )
+    is_drained = rules.standing.scheduling == "drained"
+    is_spare = place.slot not in rules.standing.planned and _is_extra(place, rules)
     return (
         is_old
         or is_drained
         or is_spare
-        or _is_dropped_by_rollback(place, newest, signed_limits)
+        or _is_dropped_by_rollback(place, newest, rules)
     )
 
 
 def _has_lost_service(
-    place: ReplicaPlace, present: Container[tuple[str, str]], signed_limits: Law
+    place: ReplicaPlace, present: Container[tuple[str, str]], rules: Law
 ) -> bool:
     """Return whether a job shares a volume with services, none of them ``present``."""
-    signed = signed_limits.signed(place)
+    signed = rules.signed(place)
     job = limits.workload_of(place, signed) if signed else None
     if signed is None or job is None or signed.together or slot_kinds.is_bound(job):
         return False
@@ -222,27 +215,27 @@ def _has_lost_service(
     )
 
 
-def _is_extra(place: ReplicaPlace, signed_limits: Law) -> bool:
-    signed = signed_limits.signed(place)
+def _is_extra(place: ReplicaPlace, rules: Law) -> bool:
+    signed = rules.signed(place)
     workload = limits.workload_of(place, signed) if signed else None
     return workload is not None and slot_kinds.is_extra(workload, place.slot)
 
 
 def _is_dropped_by_rollback(
-    place: ReplicaPlace, newest: Deployment, signed_limits: Law
+    place: ReplicaPlace, newest: Deployment, rules: Law
 ) -> bool:
     """Return whether a rollback removes this slot from the device.
 
     The rollback revision may have fewer replicas, or require other sites or labels.
     """
     back = msgspec.structs.replace(place, version=newest.fallback)
-    signed = signed_limits.signed(back) if newest.fallback else None
-    if signed is None or not signed_limits.standing.staging.has_failed(newest):
+    signed = rules.signed(back) if newest.fallback else None
+    if signed is None or not rules.standing.staging.has_failed(newest):
         return False
     workload = limits.workload_of(back, signed)
-    if workload is None or limits.slot_problem(back, workload, signed_limits.standing):
+    if workload is None or limits.slot_problem(back, workload, rules.standing):
         return True
-    return limits.unsuitable(back, signed, signed_limits.standing) is not None
+    return limits.unsuitable(back, signed, rules.standing) is not None
 
 
 def _takes_away(place: ReplicaPlace) -> Refused:
