@@ -9,7 +9,7 @@ from edge.errors import RuntimeFailure
 from edge.model import MIB
 from node.containers.actions import Pull
 from node.device.disk_space import Room
-from node.images import names
+from node.images import needed
 from node.images.collection import FILE, Collection, Stock
 from node.images.needed import UNUSED_FOR, Ripe
 from node.images.relay import partial
@@ -54,7 +54,7 @@ def test_image_is_ours_when_nobody_brought_it_before(folder: Path) -> None:
     """On disk before it is fetched."""
     made = collection(folder)
     asyncio.run(made.expect(PULL))
-    own = names.own(PULL.image, PULL.platform)
+    own = needed.local_name(PULL.image, PULL.platform)
     assert collection(folder).stock.images == {FIRST: ("r.example/web", own)}
     asyncio.run(made.missed(PULL))
     runtime(made).images.add(FIRST)
@@ -83,7 +83,7 @@ def test_full_disk_keeps_nobody_from_fetching(folder: Path) -> None:
 def test_damaged_file_is_told(folder: Path) -> None:
     """And the daemon starts."""
     (folder / FILE).write_bytes(b"{}")
-    assert "images fetched before stay" in told(collection(folder), "damaged")[0]
+    assert "will not be garbage-collected" in told(collection(folder), "damaged")[0]
 
 
 @pytest.mark.parametrize("is_shared", [False, True])
@@ -97,7 +97,7 @@ def test_removed_or_shared_image_is_ours_no_more(folder: Path, is_shared: bool) 
     asyncio.run(made.remove(ripe, 10.0))
     assert made.stock.images == {}
     assert ("discard", FIRST, ("r.example/web",)) in runtime(made).asked
-    assert told(made, "image")[0].startswith("left" if is_shared else "removed")
+    assert told(made, "image")[0].startswith("kept" if is_shared else "removed")
 
 
 def test_image_that_could_not_be_removed_waits_anew(folder: Path) -> None:
