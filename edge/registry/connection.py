@@ -6,20 +6,20 @@ body take as long as it takes, as long as something comes.
 
 import http.client
 import ssl
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
+from contextlib import AbstractContextManager, contextmanager
 from typing import NamedTuple, Self
 from urllib.parse import urljoin, urlsplit
 
-from edge.errors import TrustError, Unreachable, WireError
-from edge.web.patience import TimedAnswer, whole
+from edge.errors import EdgeError, Unreachable, WireError
+from edge.web import client
 from edge.web.proxies import Proxy
 
 CONNECT_WITHIN = 10.0  # seconds, for each address of a name
-ANSWER_WITHIN = 30.0  # seconds; what arrives buys more, see `edge.web.patience`
+ANSWER_WITHIN = 30.0  # seconds; what arrives buys more, see `edge.web.client`
 SILENCE_MAX = 60.0  # seconds without a byte, after which a line counts as broken
 PLACE_SHOWN = 200  # characters
 BODY_MAX = 4 * 1024 * 1024  # bytes; distribution-spec, "pushing manifests"
-PORTS = {"https": 443, "http": 80}
 Body = bytes | Iterable[bytes] | None
 """What is sent; pieces have to come anew each time that they are asked for."""
 
@@ -38,7 +38,7 @@ class Origin(NamedTuple):
     def __str__(self) -> str:
         """Return ``https://host:port``, without a port that goes without saying."""
         host = f"[{self.host}]" if ":" in self.host else self.host
-        usual = self.port == PORTS[self.scheme]
+        usual = self.port == client.DEFAULT_PORTS[self.scheme]
         return f"{self.scheme}://{host}{'' if usual else f':{self.port}'}"
 
 
@@ -55,7 +55,7 @@ def follow(at: Origin, path: str, place: str) -> tuple[Origin, str]:
     """
     try:
         parts = urlsplit(urljoin(f"{at}{path}", place))
-        port = parts.port or PORTS.get(parts.scheme, 0)
+        port = parts.port or client.DEFAULT_PORTS.get(parts.scheme, 0)
     except ValueError:
         parts, port = urlsplit(""), 0
     if not parts.hostname or not port:
@@ -87,34 +87,22 @@ class Answer:
 
     def take_time(self) -> None:
         """Have nothing but silence end the rest of the answer."""
-        if isinstance(self._inner, TimedAnswer) and self._inner.timed is not None:
-            self._inner.timed.only_silence(SILENCE_MAX)
+        client.use_idle_timeout(self._inner, SILENCE_MAX)
 
     def read(self, size: int) -> bytes:
         """Return up to ``size`` bytes, b"" at the end; raise `Unreachable`."""
-        try:
+        with _errors(self._at):
             return self._inner.read(size)
-        except (OSError, ValueError, http.client.HTTPException) as error:
-            raise _broken(self._at, error) from error
 
     def some(self, size: int) -> bytes:
         """Return what is there, at least a byte before the end; raise `Unreachable`."""
-        try:
+        with _errors(self._at):
             return self._inner.read1(size)
-        except (OSError, ValueError, http.client.HTTPException) as error:
-            raise _broken(self._at, error) from error
 
     def whole(self) -> bytes:
         """Return the body; raise `Unreachable`, `WireError` if it is no short one."""
-        try:
-            found = whole(self._inner, BODY_MAX)
-        except (OSError, ValueError, http.client.HTTPException) as error:
-            raise _broken(self._at, error) from error
-        if len(found) > BODY_MAX:
-            raise WireError(
-                f"cannot read an answer of {self._at}: over {BODY_MAX} bytes"
-            )
-        return found
+        with _errors(self._at):
+            return client.read_body(self._inner, BODY_MAX, self._at)
 
 
 class HttpConnection:
@@ -127,32 +115,20 @@ class HttpConnection:
         self.at = at
         self._headers: Mapping[str, str] = {}
         self._prefix = ""
-        host, port = (proxy.host, proxy.port) if proxy else (at.host, at.port)
-        if context is None:
-            self._inner = http.client.HTTPConnection(host, port, CONNECT_WITHIN)
-            if proxy:  # it is asked for the whole address
-                self._headers, self._prefix = proxy.headers, str(at)
-        else:
-            self._inner = http.client.HTTPSConnection(
-                host, port, timeout=CONNECT_WITHIN, context=context
-            )
-            if proxy:
-                self._inner.set_tunnel(at.host, at.port, dict(proxy.headers))
-        self._inner.response_class = TimedAnswer
-        try:
-            self._inner.connect()
-        except ssl.SSLCertVerificationError as error:
-            self.close()
-            problem = f"cannot trust {at}: {error.verify_message}"
-            raise TrustError("certificate-chain", problem) from error
-        except ssl.SSLError as error:
-            self.close()
-            problem = f"cannot talk to {at}: no TLS there ({error.reason or error})"
-            raise NoTls(problem) from error
-        except (OSError, ValueError, http.client.HTTPException) as error:
-            self.close()
-            via = f" through the proxy {proxy.host}:{proxy.port}" if proxy else ""
-            raise Unreachable(f"cannot reach {at}{via}: {_said(error)}") from error
+        if proxy and context is None:  # a plain proxy is sent the absolute URL
+            self._headers, self._prefix = proxy.headers, str(at)
+        self._inner = client.new_connection(
+            at.host, at.port, context, proxy, CONNECT_WITHIN
+        )
+        self._inner.response_class = client.TimedResponse
+        via = f" through the proxy {proxy.host}:{proxy.port}" if proxy else ""
+        with self._closing_on_error(f"cannot reach {at}{via}"):
+            try:
+                with client.as_trust_error(at):
+                    self._inner.connect()
+            except ssl.SSLError as error:
+                problem = f"cannot connect to {at}: it does not use TLS"
+                raise NoTls(f"{problem} ({error.reason or error})") from error
 
     def __enter__(self) -> Self:
         """Return itself."""
@@ -165,10 +141,8 @@ class HttpConnection:
     @property
     def peer(self) -> tuple[str, int]:
         """Return the address and port it is connected to; raise `Unreachable`."""
-        try:
+        with _errors(self.at):
             address, port, *_ = self._inner.sock.getpeername()
-        except OSError as error:
-            raise _broken(self.at, error) from error
         return str(address), int(port)
 
     def close(self) -> None:
@@ -184,24 +158,21 @@ class HttpConnection:
     ) -> Answer:
         """Return the answer to a question; read its body before the next."""
         said = {"User-Agent": "tutti", **self._headers, **headers}
-        try:
+        with self._closing_on_error(f"cannot get a response from {self.at}"):
             if self._inner.sock is not None:
                 self._inner.sock.settimeout(ANSWER_WITHIN)
             self._inner.request(method, self._prefix + path, body=body, headers=said)
             return Answer(self._inner.getresponse(), self.at)
-        except (OSError, ValueError, http.client.HTTPException) as error:
+
+    @contextmanager
+    def _closing_on_error(self, problem: str) -> Iterator[None]:
+        try:
+            with client.as_unreachable(problem, ValueError):
+                yield
+        except EdgeError:
             self.close()
-            raise _broken(self.at, error) from error
+            raise
 
 
-def _broken(at: Origin, error: Exception) -> Unreachable:
-    return Unreachable(f"cannot get an answer from {at}: {_said(error)}")
-
-
-def _said(error: Exception) -> str:
-    """Return what went wrong as a person would say it."""
-    if isinstance(error, TimeoutError):
-        return "no whole answer in time"
-    if isinstance(error, OSError) and error.strerror:
-        return error.strerror
-    return str(error) or type(error).__name__
+def _errors(at: Origin) -> AbstractContextManager[None]:
+    return client.as_unreachable(f"cannot get a response from {at}", ValueError)

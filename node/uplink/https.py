@@ -8,18 +8,15 @@ them is believed unless it is signed or, for a certificate, useless to anyone el
 import http.client
 import socket
 import ssl
-import threading
-from collections.abc import Callable, Iterator, Mapping
-from contextlib import contextmanager, suppress
+from collections.abc import Mapping
 from typing import Any
 from urllib.parse import urlsplit
 
 import msgspec
 
 from edge import envelope
-from edge.errors import RequestError, TrustError, Unreachable, WireError
-from edge.web import addresses
-from edge.web.patience import whole
+from edge.errors import RequestError
+from edge.web import addresses, client
 
 TIMEOUT = 10.0
 """Seconds of silence; a small board needs about one for the TLS handshake."""
@@ -28,7 +25,6 @@ CALL_MAX = 60.0
 supervisor waits three minutes for a sign of life."""
 ANSWER_MAX = 2 * envelope.BUNDLE_MAX
 PORT = 8443
-Judge = Callable[[Mapping[str, object]], None]
 
 
 class _Result(msgspec.Struct, frozen=True, kw_only=True):
@@ -50,7 +46,7 @@ class HubApi:
         self,
         url: str,
         context: ssl.SSLContext,
-        judge: Judge | None = None,
+        judge: client.CertificateCheck | None = None,
         name: str = "",
     ) -> None:
         """``judge`` sees the server's certificate first and may raise `TrustError`.
@@ -101,24 +97,20 @@ class HubApi:
     ) -> tuple[int, bytes]:
         def ask(address: str) -> tuple[int, bytes]:
             raw = socket.create_connection((address, self._port), TIMEOUT)
-            with raw, _cut_off(raw):
+            with raw, client.deadline(raw, CALL_MAX):
                 return self._exchange(raw, method, path, body, headers or {})
 
-        try:
+        problem = f"cannot reach the hub at {self.url}"
+        with client.as_unreachable(problem), client.as_trust_error(self.url):
             *others, last = addresses.of(self._host, self._port)
             for each in others:  # a frozen hub takes connections, and says nothing
                 try:
                     return ask(each)
                 except ssl.SSLCertVerificationError:
                     raise
-                except (OSError, http.client.HTTPException):
+                except client.NETWORK_ERRORS:
                     continue
             return ask(last)
-        except ssl.SSLCertVerificationError as error:
-            problem = f"cannot trust {self.url}: {error.verify_message}"
-            raise TrustError("certificate-chain", problem) from error
-        except (OSError, http.client.HTTPException) as error:
-            raise Unreachable(f"cannot reach the hub at {self.url}: {error}") from error
 
     def _exchange(
         self,
@@ -136,38 +128,7 @@ class HubApi:
             kind = {"Content-Type": "application/json"} if body else {}
             connection.request(method, path, body=body, headers={**kind, **more})
             response = connection.getresponse()
-            return response.status, _capped(whole(response, ANSWER_MAX))
-
-
-@contextmanager
-def _cut_off(raw: socket.socket) -> Iterator[None]:
-    """End a connection in time: who sends a byte now and then is never silent."""
-    handle = raw.dup()  # TLS takes the other one over
-    is_late = threading.Event()
-
-    def cut() -> None:
-        is_late.set()
-        with suppress(OSError):  # it has ended meanwhile
-            handle.shutdown(socket.SHUT_RDWR)
-
-    timer = threading.Timer(CALL_MAX, cut)
-    timer.daemon = True
-    timer.start()
-    try:
-        yield
-    except (OSError, http.client.HTTPException) as error:
-        if is_late.is_set():
-            raise TimeoutError(f"no whole answer in {CALL_MAX:.0f} s") from error
-        raise
-    finally:
-        timer.cancel()
-        handle.close()
-
-
-def _capped(content: bytes) -> bytes:
-    if len(content) > ANSWER_MAX:
-        raise WireError(f"cannot read the hub's answer: over {ANSWER_MAX} bytes")
-    return content
+            return response.status, client.read_body(response, ANSWER_MAX, self.url)
 
 
 def _decode(body: bytes) -> _Answer:

@@ -19,9 +19,8 @@ from urllib.parse import urlsplit
 
 import msgspec
 
-from edge.errors import ConfigError, TrustError, Unreachable, WireError
-from edge.web import addresses, proxies
-from edge.web.patience import TimedAnswer, whole
+from edge.errors import ConfigError, Unreachable
+from edge.web import addresses, client, proxies
 
 CONNECT_WITHIN = 5.0  # seconds
 LEADER_WITHIN = 20.0
@@ -37,9 +36,6 @@ passphrase meanwhile. The hub closes a connection that never asked anything afte
 and its answers get old."""
 AHEAD_MAX = 16  # questions
 READ_MAX = 64 * 1024  # bytes of an answer without an end, at once
-PORTS = {"https": 443, "http": 80}
-
-Judge = Callable[[Mapping[str, object]], None]
 
 
 class Address(msgspec.Struct, frozen=True, kw_only=True):
@@ -68,11 +64,11 @@ def address(url: str, *, port: int = 0) -> Address:
     """Return the parts of ``https://host:port``; ``port`` when none is written."""
     try:
         parts = urlsplit(url)
-        number = parts.port or port or PORTS.get(parts.scheme, 0)
+        number = parts.port or port or client.DEFAULT_PORTS.get(parts.scheme, 0)
     except ValueError as error:
         raise ConfigError(f"cannot use the address {url!r}: {error}") from error
     is_bare = parts.path in {"", "/"} and not parts.query and not parts.fragment
-    if parts.scheme not in PORTS or not parts.hostname or not is_bare:
+    if parts.scheme not in client.DEFAULT_PORTS or not parts.hostname or not is_bare:
         problem = f"cannot use the address {url!r}: write https://host:port"
         raise ConfigError(problem)
     return Address(scheme=parts.scheme, host=parts.hostname, port=number)
@@ -85,7 +81,7 @@ class Connection:
         self,
         at: Address,
         context: ssl.SSLContext | None,
-        judge: Judge | None = None,
+        judge: client.CertificateCheck | None = None,
     ) -> None:
         """``judge`` sees the server's certificate before a byte of ours is sent."""
         self.at = at
@@ -134,16 +130,11 @@ class Connection:
     def open(self) -> None:
         """Connect and judge the server's certificate, if that was not done yet."""
         if self._inner is None or self._inner.sock is None:  # the server closed it
-            try:
+            problem = f"cannot reach {self.at}"
+            with client.as_unreachable(problem), client.as_trust_error(self.at):
                 self._inner = self._opened()
-                self._inner.response_class = TimedAnswer
-                self._used_at = time.monotonic()
-            except ssl.SSLCertVerificationError as error:
-                problem = f"cannot trust {self.at}: {error.verify_message}"
-                raise TrustError("certificate-chain", problem) from error
-            except (OSError, http.client.HTTPException) as error:
-                problem = f"cannot reach {self.at}: {_said(error)}"
-                raise Unreachable(problem) from error
+            self._inner.response_class = client.TimedResponse
+            self._used_at = time.monotonic()
 
     def get(
         self,
@@ -193,9 +184,8 @@ class Connection:
         """
         answer = self._answer("GET", path, None, headers, 0.0)
         if answer.status != http.HTTPStatus.OK:
-            return _reply(answer), iter(())
-        if isinstance(answer, TimedAnswer) and answer.timed is not None:
-            answer.timed.only_silence(silence)
+            return self._reply(answer), iter(())
+        client.use_idle_timeout(answer, silence)
         return Reply(status=answer.status, body=b""), self._told(answer)
 
     def _take_over(self) -> None:
@@ -216,11 +206,9 @@ class Connection:
 
     def _told(self, answer: http.client.HTTPResponse) -> Iterator[bytes]:
         try:
-            while part := answer.read1(READ_MAX):
-                yield part
-        except (OSError, http.client.HTTPException) as error:
-            problem = f"cannot hear {self.at} any more: {_said(error)}"
-            raise Unreachable(problem) from error
+            with client.as_unreachable(f"lost the connection to {self.at}"):
+                while part := answer.read1(READ_MAX):
+                    yield part
         finally:
             self.close()
 
@@ -234,7 +222,7 @@ class Connection:
     ) -> Reply:
         answer = self._answer(method, path, body, headers, wait)
         with self._errors():
-            reply = _reply(answer)
+            reply = self._reply(answer)
         self._used_at = time.monotonic()
         return reply
 
@@ -261,39 +249,30 @@ class Connection:
     @contextmanager
     def _errors(self) -> Iterator[None]:
         try:
-            yield
-        except (OSError, http.client.HTTPException) as error:
+            with client.as_unreachable(f"cannot get a response from {self.at}"):
+                yield
+        except Unreachable:
             self.close()
-            problem = f"cannot get an answer from {self.at}: {_said(error)}"
-            raise Unreachable(problem) from error
+            raise
 
     def _opened(self) -> http.client.HTTPConnection:
-        host, port = self.at.host, self.at.port
-        if self._context is None:
-            inner = http.client.HTTPConnection(host, port, timeout=CONNECT_WITHIN)
-            inner.connect()
-            _notice_a_death(inner.sock)
-            return inner
-        proxy = proxies.choose(self.at.scheme, host, port, os.environ)
-        first = (proxy.host, proxy.port) if proxy else (host, port)
-        secured = http.client.HTTPSConnection(
-            *first, timeout=CONNECT_WITHIN, context=self._context
-        )
-        if proxy:
-            secured.set_tunnel(host, port, dict(proxy.headers))
-        found = () if proxy else addresses.of(host, port)
+        host, port, context = self.at.host, self.at.port, self._context
+        proxy = context and proxies.choose(self.at.scheme, host, port, os.environ)
+        inner = client.new_connection(host, port, context, proxy, CONNECT_WITHIN)
+        found = addresses.of(host, port) if context and not proxy else ()
         self.has_others = len(found) > 1
-        if self.has_others:
-            secured.sock = addresses.first(found, partial(self._secured, self._context))
-        else:
-            secured.connect()
-        _notice_a_death(secured.sock)
         try:
-            self._look_at(secured)
+            if context and self.has_others:
+                inner.sock = addresses.first(found, partial(self._secured, context))
+            else:
+                inner.connect()
+            _notice_a_death(inner.sock)
+            if self._judge is not None and isinstance(inner.sock, ssl.SSLSocket):
+                self._judge(inner.sock.getpeercert() or {})
         except BaseException:
-            secured.close()
+            inner.close()
             raise
-        return secured
+        return inner
 
     def _secured(self, context: ssl.SSLContext, address: str) -> socket.socket:
         with socket.create_connection((address, self.at.port), CONNECT_WITHIN) as plain:
@@ -301,9 +280,10 @@ class Connection:
             plain.settimeout(LEADER_WITHIN)
             return context.wrap_socket(plain, server_hostname=self.at.host)
 
-    def _look_at(self, secured: http.client.HTTPSConnection) -> None:
-        if self._judge is not None and isinstance(secured.sock, ssl.SSLSocket):
-            self._judge(secured.sock.getpeercert() or {})
+    def _reply(self, answer: http.client.HTTPResponse) -> Reply:
+        body = client.read_body(answer, BODY_MAX, self.at)
+        headers = {name.lower(): value for name, value in answer.getheaders()}
+        return Reply(status=answer.status, body=body, headers=headers)
 
 
 class Ahead(threading.Thread):
@@ -354,20 +334,3 @@ def _notice_a_death(sock: socket.socket) -> None:
     sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, 3)
     sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, 2)
     sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPCNT, 3)
-
-
-def _reply(answer: http.client.HTTPResponse) -> Reply:
-    content = whole(answer, BODY_MAX)
-    if len(content) > BODY_MAX:
-        raise WireError(f"cannot read an answer of more than {BODY_MAX} bytes")
-    headers = {name.lower(): value for name, value in answer.getheaders()}
-    return Reply(status=answer.status, body=content, headers=headers)
-
-
-def _said(error: Exception) -> str:
-    """Return what went wrong as a person would say it."""
-    if isinstance(error, TimeoutError):
-        return "no whole answer in time"
-    if isinstance(error, OSError) and error.strerror:
-        return error.strerror
-    return str(error) or type(error).__name__

@@ -5,16 +5,15 @@ judged. A redirect is not followed: it is an answer that says no.
 """
 
 import http.client
-import os
 import smtplib
 import socket
 import ssl
-import threading
 from collections.abc import Iterator, Mapping
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from email.message import EmailMessage
 
 from edge.errors import Unreachable
+from edge.web import client
 from hub.alerts.telling import inward, ways
 from hub.alerts.telling.ways import Email, Webhook
 
@@ -30,7 +29,11 @@ def post(
     parts, port = ways.address(way.url)
     host = parts.hostname or ""
     path = (parts.path or "/") + (f"?{parts.query}" if parts.query else "")
-    with _errors(host), _reached(host, port, way) as line, _ended(line, within):
+    with (
+        _errors(host),
+        _reached(host, port, way) as line,
+        client.deadline(line, within),
+    ):
         connection = http.client.HTTPConnection(host, port)
         connection.sock = _secured(line, host) if parts.scheme == "https" else line
         try:
@@ -56,7 +59,8 @@ def mail(way: Email, message: EmailMessage) -> None:
             if is_secure
             else smtplib.SMTP(host, port, timeout=WITHIN)
         )
-        with server, _ended(server.sock):
+        assert server.sock is not None  # noqa: S101 - it has just been opened
+        with server, client.deadline(server.sock, WITHIN):
             if not is_secure:
                 server.starttls(context=context)
             if way.user:
@@ -89,30 +93,10 @@ def _reached(host: str, port: int, way: Webhook) -> Iterator[socket.socket]:
 
 
 @contextmanager
-def _ended(line: socket.socket | None, within: float = WITHIN) -> Iterator[None]:
-    """End a connection when its time is up: a timeout begins anew with each byte."""
-    assert line is not None  # noqa: S101 - it has just been opened
-    # Of a line with TLS its own `shutdown` would go on in plain text.
-    with socket.socket(fileno=os.dup(line.fileno())) as other:
-
-        def end() -> None:
-            with suppress(OSError):  # it ended by itself
-                other.shutdown(socket.SHUT_RDWR)
-
-        timer = threading.Timer(within, end)
-        timer.start()
-        try:
-            yield
-        finally:
-            timer.cancel()
-            timer.join()
-
-
-@contextmanager
 def _errors(host: str) -> Iterator[None]:
     """Say what went wrong; a server's own words may be long, and hold anything."""
     try:
         yield
-    except (OSError, http.client.HTTPException, smtplib.SMTPException) as error:
-        said = str(error) or type(error).__name__
+    except client.NETWORK_ERRORS as error:  # SMTP errors are `OSError`s too
+        said = client.describe_error(error)
         raise Unreachable(f"cannot tell {host}: {said[:200]!r}") from error

@@ -194,7 +194,7 @@ def test_an_own_authority_is_believed_by_who_names_it(tmp_path):
 def test_a_registry_without_tls_is_asked_without_only_if_that_is_allowed():
     """A login over a plain line is everybody's."""
     with odd(lambda _: Said(body=b"there")) as server:
-        with pytest.raises(Unreachable, match="no TLS there"):
+        with pytest.raises(Unreachable, match="does not use TLS"):
             asked(server, Access())
         assert asked(server) == b"there"
 

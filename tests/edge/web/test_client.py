@@ -7,7 +7,8 @@ import threading
 
 import pytest
 
-from edge.web.patience import SLOWEST, Timed, TimedAnswer, whole
+from edge.errors import WireError
+from edge.web import client
 
 TEN = b"HTTP/1.1 200 OK\r\nContent-Length: 10\r\n\r\n"
 HEAD = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n"
@@ -28,7 +29,7 @@ class Slow(io.BytesIO):
 
 def timed(source, within):
     """Return what edgectl reads it through."""
-    return Timed(source, source.waits.append, within, lambda: source.now)
+    return client.TimedReader(source, source.waits.append, within, lambda: source.now)
 
 
 def test_drops_do_not_buy_time():
@@ -49,7 +50,7 @@ def test_a_read_waits_for_what_is_left_and_no_longer():
 def test_a_long_answer_may_come_over_a_slow_line():
     """Three megabytes list 10,000 devices; a poor line needs minutes for them."""
     size = 3_000_000
-    source = Slow(size=size, pieces=SLOWEST, takes=1.0)
+    source = Slow(size=size, pieces=client.MIN_BYTES_PER_SECOND, takes=1.0)
     assert len(timed(source, 30.0).readall()) == size
     assert source.now > 600
 
@@ -80,7 +81,7 @@ def drip():
 def test_the_timeout_of_the_socket_counts_for_the_whole_answer(drip):
     """Headers included."""
     drip.settimeout(0.5)
-    answer = TimedAnswer(drip, method="GET")
+    answer = client.TimedResponse(drip, method="GET")
     with pytest.raises(TimeoutError):
         answer.begin()
     answer.close()
@@ -92,7 +93,7 @@ def test_an_answer_in_time_is_read():
     with ours, theirs:
         ours.settimeout(30.0)
         theirs.sendall(HEAD + b"\r\nokHTTP")
-        answer = TimedAnswer(ours, method="GET")
+        answer = client.TimedResponse(ours, method="GET")
         answer.begin()
         assert (answer.status, answer.read()) == (200, b"ok")
         assert answer.isclosed()
@@ -106,7 +107,7 @@ def answered(content):
         theirs.shutdown(socket.SHUT_WR)
         answer = http.client.HTTPResponse(ours)
         answer.begin()
-        return whole(answer, 20)
+        return client.read_body(answer, 20, "hub")
 
 
 def test_all_that_was_promised_is_the_body():
@@ -126,7 +127,8 @@ def test_a_part_is_an_error(came):
         answered(TEN + came)
 
 
-def test_what_is_too_long_is_seen_by_one_byte():
-    """The caller says what the limit was."""
+def test_a_body_over_the_limit_is_refused():
+    """The error names the server and the limit."""
     long = b"HTTP/1.1 200 OK\r\nContent-Length: 900\r\n\r\n" + b"x" * 900
-    assert len(answered(long)) == 21
+    with pytest.raises(WireError, match="from hub: over 20 bytes"):
+        answered(long)

@@ -1,0 +1,186 @@
+"""The HTTP client for hubs, registries and webhooks, built on `http.client`.
+
+A socket timeout restarts with each read, so a server that sends a byte now and then
+could block a caller for hours. There are two remedies. `TimedResponse` applies the
+timeout to the whole response and extends it as data arrives, so that a long response
+may come over a slow link. `deadline` puts a fixed limit on a whole connection.
+"""
+
+import http.client
+import io
+import math
+import os
+import socket
+import ssl
+import threading
+import time
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager, suppress
+from typing import TYPE_CHECKING, Protocol
+
+from edge.errors import TrustError, Unreachable, WireError
+
+if TYPE_CHECKING:
+    from edge.web.proxies import Proxy
+
+DEFAULT_PORTS = {"https": 443, "http": 80}
+MIN_BYTES_PER_SECOND = 4096  # the speed of a 2G link
+NETWORK_ERRORS = (OSError, http.client.HTTPException)
+CertificateCheck = Callable[[Mapping[str, object]], None]
+"""Inspects the server's certificate before any data is sent; may raise `TrustError`."""
+
+
+class ByteSource(Protocol):
+    """A readable stream, such as a socket's raw file."""
+
+    def readinto(self, buffer: memoryview, /) -> int | None:
+        """Read available data into the buffer; return the number of bytes."""
+
+    def close(self) -> None:
+        """Release the socket."""
+
+
+class TimedReader(io.RawIOBase):
+    """Reads from a stream, and raises `TimeoutError` once its deadline has passed."""
+
+    def __init__(
+        self,
+        source: ByteSource,
+        set_timeout: Callable[[float], None],
+        timeout: float,
+        clock: Callable[[], float] = time.monotonic,
+    ) -> None:
+        """``set_timeout`` limits the seconds that one read of the source may take."""
+        super().__init__()
+        self._source, self._set_timeout, self._clock = source, set_timeout, clock
+        self._deadline = clock() + timeout
+        self._idle_timeout = math.inf
+
+    def use_idle_timeout(self, seconds: float) -> None:
+        """Drop the deadline, and limit only the duration of each read."""
+        self._deadline, self._idle_timeout = math.inf, seconds
+
+    def readable(self) -> bool:
+        """Return True, as `io.BufferedReader` requires."""
+        return True
+
+    def readinto(self, buffer: memoryview, /) -> int | None:  # type: ignore[override]
+        """Read once before the deadline; the data received extends the deadline."""
+        remaining = self._deadline - self._clock()
+        if remaining <= 0:
+            raise TimeoutError
+        self._set_timeout(min(remaining, self._idle_timeout))
+        count = self._source.readinto(buffer)
+        self._deadline += (count or 0) / MIN_BYTES_PER_SECOND
+        return count
+
+    def close(self) -> None:
+        """Close the source as well."""
+        self._source.close()
+        super().close()
+
+
+class TimedResponse(http.client.HTTPResponse):
+    """An HTTP response to which the socket's timeout applies as a whole."""
+
+    def __init__(
+        self, sock: socket.socket, debuglevel: int = 0, method: str | None = None
+    ) -> None:
+        """Start the timeout; the request has just been sent."""
+        super().__init__(sock, debuglevel, method)
+        self.reader: TimedReader | None = None
+        if (timeout := sock.gettimeout()) is not None:
+            self.reader = TimedReader(self.fp.detach(), sock.settimeout, timeout)
+            self.fp = io.BufferedReader(self.reader)
+
+
+def use_idle_timeout(response: http.client.HTTPResponse, seconds: float) -> None:
+    """Let the rest of a response take any time, unless it stalls for ``seconds``."""
+    if isinstance(response, TimedResponse) and response.reader is not None:
+        response.reader.use_idle_timeout(seconds)
+
+
+def new_connection(
+    host: str,
+    port: int,
+    context: ssl.SSLContext | None,
+    proxy: "Proxy | None",
+    timeout: float,
+) -> http.client.HTTPConnection:
+    """Return an unopened connection; with TLS it is tunnelled through the proxy."""
+    peer = (proxy.host, proxy.port) if proxy else (host, port)
+    if context is None:
+        return http.client.HTTPConnection(*peer, timeout)
+    connection = http.client.HTTPSConnection(*peer, timeout=timeout, context=context)
+    if proxy:
+        connection.set_tunnel(host, port, dict(proxy.headers))
+    return connection
+
+
+def read_body(response: http.client.HTTPResponse, limit: int, server: object) -> bytes:
+    """Return the complete body; raise `WireError` if it exceeds ``limit`` bytes.
+
+    When asked for a number of bytes, `http.client` returns a truncated body without an
+    error if the server dies mid-response. This raises `http.client.IncompleteRead`.
+    """
+    body = response.read(limit + 1)
+    if len(body) > limit:
+        raise WireError(f"cannot read the response from {server}: over {limit} bytes")
+    if response.length:
+        raise http.client.IncompleteRead(body, response.length)
+    return body
+
+
+@contextmanager
+def deadline(sock: socket.socket, seconds: float) -> Iterator[None]:
+    """Shut a connection down after ``seconds``, however much data still arrives."""
+    expired = threading.Event()
+    # A duplicate: TLS takes over the original, and its `shutdown` drops to plain text.
+    with socket.socket(fileno=os.dup(sock.fileno())) as duplicate:
+
+        def expire() -> None:
+            expired.set()
+            with suppress(OSError):  # already disconnected
+                duplicate.shutdown(socket.SHUT_RDWR)
+
+        timer = threading.Timer(seconds, expire)
+        timer.daemon = True
+        timer.start()
+        try:
+            yield
+        except NETWORK_ERRORS as error:
+            if expired.is_set():
+                raise TimeoutError from error
+            raise
+        finally:
+            timer.cancel()
+            timer.join()
+
+
+@contextmanager
+def as_trust_error(server: object) -> Iterator[None]:
+    """Raise `TrustError` if the server's certificate fails verification."""
+    try:
+        yield
+    except ssl.SSLCertVerificationError as error:
+        problem = f"cannot trust {server}: {error.verify_message}"
+        raise TrustError("certificate-chain", problem) from error
+
+
+@contextmanager
+def as_unreachable(problem: str, *also: type[Exception]) -> Iterator[None]:
+    """Raise `Unreachable` for network errors, and for the error types in ``also``."""
+    caught: tuple[type[Exception], ...] = (*NETWORK_ERRORS, *also)
+    try:
+        yield
+    except caught as error:
+        raise Unreachable(f"{problem}: {describe_error(error)}") from error
+
+
+def describe_error(error: Exception) -> str:
+    """Return a short reason for a network error, without its errno."""
+    if isinstance(error, TimeoutError):
+        return "timed out"
+    if isinstance(error, OSError) and error.strerror:
+        return error.strerror
+    return str(error) or type(error).__name__
