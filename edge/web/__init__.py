@@ -1,1 +1,1 @@
-"""Open this to change how long an HTTP answer may take, and what browsers may ask."""
+"""HTTP helpers: the client, proxy selection and the dashboard's security rules."""

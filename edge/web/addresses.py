@@ -1,8 +1,8 @@
-"""A name with several addresses: whichever answers first is the server.
+"""Connects to the first responsive address of a host name (Happy Eyeballs).
 
-A machine without power says nothing, and the kernel of a frozen one still takes
-connections. So an address counts when its TLS is done, and the next one is tried
-beside it after a moment (as RFC 8305 does for the two families).
+A machine without power does not respond, and the kernel of a frozen one still accepts
+connections. So an address wins only when its TLS handshake completes, and the next one
+is tried in parallel after a short delay (as RFC 8305 does for address families).
 """
 
 import socket
@@ -16,37 +16,39 @@ HEAD_START = 0.25  # seconds
 
 
 def of(host: str, port: int) -> tuple[str, ...]:
-    """Return the addresses of a name, the likeliest first; raise `OSError`."""
-    found = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)
-    every = tuple(dict.fromkeys(str(address[0]) for *_, address in found))
-    return every if len(every) > 1 else (host,)
+    """Return a host's addresses, the preferred one first; raise `OSError`."""
+    records = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)
+    unique = tuple(dict.fromkeys(str(address[0]) for *_, address in records))
+    return unique if len(unique) > 1 else (host,)
 
 
 def first(
     addresses: Sequence[str], connect: Callable[[str], socket.socket]
 ) -> socket.socket:
-    """Return the first connection that is made; else raise the error that says most."""
-    ends: SimpleQueue[socket.socket | OSError] = SimpleQueue()
+    """Return the first connection to succeed, or raise the most useful error."""
+    results: SimpleQueue[socket.socket | OSError] = SimpleQueue()
     won, errors = threading.Lock(), list[OSError]()
 
     def attempt(address: str) -> None:
         try:
-            made = connect(address)
+            connection = connect(address)
         except OSError as error:
-            ends.put(error)
+            results.put(error)
         else:
             if won.acquire(blocking=False):
-                ends.put(made)
+                results.put(connection)
             else:
-                made.close()
+                connection.close()
 
-    left = list(addresses)
+    untried = list(addresses)
     while len(errors) < len(addresses):
-        if left:
-            threading.Thread(target=attempt, args=(left.pop(0),), daemon=True).start()
+        if untried:
+            threading.Thread(
+                target=attempt, args=(untried.pop(0),), daemon=True
+            ).start()
         with suppress(Empty):
-            found = ends.get(timeout=HEAD_START if left else None)
-            if not isinstance(found, OSError):
-                return found
-            errors.append(found)
+            result = results.get(timeout=HEAD_START if untried else None)
+            if not isinstance(result, OSError):
+                return result
+            errors.append(result)
     raise max(errors, key=lambda each: isinstance(each, ssl.SSLError))

@@ -1,21 +1,21 @@
-"""The dashboard's pages on their way to a browser: where they are, who may ask.
+"""The dashboard's URL paths, security headers and cross-site request checks.
 
-Both that serve them go by this: the hub itself, and `edgectl dashboard`, which passes
-on what the hub said. No page holds a key or changes anything: what is left to see to is
-that nobody else reads them, and that nothing foreign runs in them.
+Both dashboard servers use this module: the hub, and `edgectl dashboard`, which proxies
+the hub's pages. No page contains a key or changes anything, so the remaining goals are
+that no one else can read the pages and that no foreign script runs in them.
 """
 
 import re
 from collections.abc import Mapping
 
 ROOMS = ("sites", "nodes", "deployments", "events", "enrol", "wall")
-"""The first word of every page's address but the fleet's, which is ``/``."""
+"""The first path segment of every page except the fleet overview at ``/``."""
 STATIC, LIVE = "/static", "/live"
-"""Where styles and scripts are, and what changes on a page: its address follows."""
-# Names of ours have neither dots in front nor anything that would need an escape.
+"""Prefixes of styles and scripts, and of live updates (followed by the page's path)."""
+# Tutti's names never start with a dot or need escaping.
 _NAME = r"[A-Za-z0-9_-][A-Za-z0-9._-]{0,127}"
 _PAGE = rf"(?:/|/(?:{'|'.join(ROOMS)})(?:/{_NAME})?)"
-_ADDRESS = re.compile(rf"(?:{LIVE})?{_PAGE}|{STATIC}/{_NAME}")
+_PATH = re.compile(rf"(?:{LIVE})?{_PAGE}|{STATIC}/{_NAME}")
 
 HEADERS: Mapping[str, str] = {
     "Content-Security-Policy": (
@@ -29,60 +29,60 @@ HEADERS: Mapping[str, str] = {
     "X-Content-Type-Options": "nosniff",
     "X-Frame-Options": "DENY",
 }
-"""What goes with every answer: only this server's own files, and in nobody's frame."""
+"""Headers of every response: load only this server's files, and forbid framing."""
 FRESH = {"Cache-Control": "no-store"}
-"""What goes with a page besides: no browser keeps it on a disk."""
+"""Additional headers of pages, so that browsers do not store them on disk."""
 
 
 def is_address(path: str) -> bool:
-    """Return whether there may be something of the dashboard at a path.
+    """Return whether a path has the form of a dashboard URL.
 
-    Everything else is refused before it is looked at: no dots that lead elsewhere, no
-    escapes, no second host.
+    Other paths are rejected before routing, which rules out ``..``, escapes and a
+    second host.
     """
-    return _ADDRESS.fullmatch(path) is not None
+    return _PATH.fullmatch(path) is not None
 
 
 def is_foreign(headers: Mapping[str, str]) -> bool:
-    """Return whether another site's page is asking; ``headers`` by lower-case name.
+    """Return whether a request comes from another site; header names are lower-case.
 
-    A person may follow a link from anywhere. A script, a frame or a picture of another
-    site gets nothing, whatever cookies come with it.
+    A user may follow a link from anywhere. Scripts, frames and images of another site
+    are refused, whatever cookies they send.
     """
     site = headers.get("sec-fetch-site", "none")
-    is_followed = (
+    is_navigation = (
         headers.get("sec-fetch-mode") == "navigate"
         and headers.get("sec-fetch-dest") == "document"
     )
-    return site not in {"none", "same-origin"} and not is_followed
+    return site not in {"none", "same-origin"} and not is_navigation
 
 
 def cookie(header: str, name: str) -> str:
-    """Return the value of a cookie in a ``Cookie`` header, "" when it is not there."""
-    for each in header.split(";"):
-        found, _, value = each.strip().partition("=")
-        if found == name:
+    """Return the value of a cookie in a ``Cookie`` header, or "" if it is absent."""
+    for pair in header.split(";"):
+        key, _, value = pair.strip().partition("=")
+        if key == name:
             return value
     return ""
 
 
 def entrance(to: str) -> bytes:
-    """Return the page that leads on after a link let somebody in.
+    """Return the page that forwards the browser after a login link.
 
-    A redirect would still count as the other site's, if the link stood in a page there,
-    and its cookie would stay away. A step of this page's own brings it.
+    An HTTP redirect would still count as cross-site if the link was on another site, so
+    the browser would not send the cookie. A navigation from this page does send it.
     """
     return (
         '<!doctype html><html lang="en"><meta charset="utf-8"><title>Tutti</title>'
         f'<meta http-equiv="refresh" content="0; url={to}">'
-        f'<p><a href="{to}">To the fleet</a></html>'
+        f'<p><a href="{to}">Continue to the dashboard</a></html>'
     ).encode()
 
 
 def refusal(title: str, advice: str) -> bytes:
-    """Return a page that says why there is nothing to see, and what to do.
+    """Return an HTML error page with a title and a remedy.
 
-    Both are sentences of ours; ``advice`` may have a command in ``<code>``.
+    Neither is escaped, so both must be trusted text; ``advice`` may contain ``<code>``.
     """
     return (
         '<!doctype html><html lang="en"><meta charset="utf-8">'

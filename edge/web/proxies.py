@@ -1,8 +1,8 @@
-"""Which proxy stands between this machine and a server: the usual variables.
+"""Selects the HTTP proxy for a server from the standard environment variables.
 
-``HTTPS_PROXY``, ``HTTP_PROXY``, ``ALL_PROXY`` and ``NO_PROXY``, lower-case first, as
-curl, Podman and Docker read them. Nobody needs a proxy to the own network: addresses of
-private networks, ``.local`` and names without a dot are always asked directly.
+``HTTPS_PROXY``, ``HTTP_PROXY``, ``ALL_PROXY`` and ``NO_PROXY`` are read lower-case
+first, as curl, Podman and Docker do. The local network never uses a proxy: private
+addresses, ``.local`` names and names without a dot are contacted directly.
 """
 
 import base64
@@ -14,12 +14,12 @@ import msgspec
 
 from edge.errors import ConfigError
 
-PORT = 3128  # of a proxy that names none: what Squid listens on
-LOCAL = ".local"  # RFC 6762: answered by neighbours
+PORT = 3128  # Squid's default
+LOCAL = ".local"  # RFC 6762
 
 
 class Proxy(msgspec.Struct, frozen=True, kw_only=True):
-    """Where a proxy listens, and what it is told about us."""
+    """An HTTP proxy's address and the authorisation headers to send to it."""
 
     host: str
     port: int
@@ -29,60 +29,60 @@ class Proxy(msgspec.Struct, frozen=True, kw_only=True):
 def choose(
     scheme: str, host: str, port: int, environment: Mapping[str, str]
 ) -> Proxy | None:
-    """Return the proxy for a server, None where it is asked directly.
+    """Return the proxy for a server, or None for a direct connection.
 
-    Raises `ConfigError` for a variable that names no HTTP proxy.
+    Raises `ConfigError` if the variable is not an HTTP proxy URL.
     """
     names = (f"{scheme}_proxy", "all_proxy")
-    found = next(
-        ((name, url) for name in names if (url := _said(environment, name))), None
+    variable = next(
+        ((name, url) for name in names if (url := _variable(environment, name))), None
     )
-    if found is None or _is_direct(host, port, _said(environment, "no_proxy")):
+    if variable is None or _is_direct(host, port, _variable(environment, "no_proxy")):
         return None
-    return _read(*found)
+    return _parse_proxy(*variable)
 
 
-def _said(environment: Mapping[str, str], name: str) -> str:
+def _variable(environment: Mapping[str, str], name: str) -> str:
     return (environment.get(name) or environment.get(name.upper()) or "").strip()
 
 
-def _read(name: str, url: str) -> Proxy:
+def _parse_proxy(name: str, url: str) -> Proxy:
     try:
         parts = urlsplit(url if "://" in url else f"http://{url}")
         port = parts.port or PORT
     except ValueError:
         parts, port = urlsplit(""), 0
     if parts.scheme != "http" or not parts.hostname:
-        problem = f"cannot use the proxy that {name.upper()} names"
+        problem = f"cannot use the proxy in {name.upper()}"
         raise ConfigError(f"{problem}: write http://host:port")
     headers = {}
     if parts.username:
         login = f"{unquote(parts.username)}:{unquote(parts.password or '')}"
-        coded = base64.b64encode(login.encode()).decode()
-        headers["Proxy-Authorization"] = f"Basic {coded}"
+        encoded = base64.b64encode(login.encode()).decode()
+        headers["Proxy-Authorization"] = f"Basic {encoded}"
     return Proxy(host=parts.hostname, port=port, headers=headers)
 
 
 def _is_direct(host: str, port: int, exceptions: str) -> bool:
-    """Return whether a server is near, or one of the exceptions."""
+    """Return whether a server is on the local network or listed in ``NO_PROXY``."""
     address = _address(host)
     if address is None and ("." not in host or host.lower().endswith(LOCAL)):
         return True
     if address is not None and address.is_private:  # loopback is private, too
         return True
     return any(
-        _is_meant(host.lower().rstrip("."), port, address, each.strip().lower())
+        _matches(host.lower().rstrip("."), port, address, each.strip().lower())
         for each in exceptions.split(",")
     )
 
 
-def _is_meant(
+def _matches(
     host: str,
     port: int,
     address: ipaddress.IPv4Address | ipaddress.IPv6Address | None,
     exception: str,
 ) -> bool:
-    """Return whether ``*``, a domain, an address, a network or host:port means it."""
+    """Match one ``NO_PROXY`` entry: ``*``, domain, address, network or host:port."""
     if exception in {"", "*"}:
         return exception == "*"
     if address is not None and "/" in exception:

@@ -1,8 +1,8 @@
-"""One HTTP connection, kept open: bytes out, capped bytes back, our errors only.
+"""A keep-alive HTTP connection from `edgectl` to the hub, with prefetching.
 
-Over `http.client`, which writes head and body at once and turns Nagle's algorithm off;
-either one alone would cost 40 ms for each request. What a kept connection lost is asked
-once more, if asking twice changes nothing.
+It uses `http.client`, which writes headers and body together and disables Nagle's
+algorithm; without both, each request would cost 40 ms more. An idempotent request is
+retried once if a reused connection fails.
 """
 
 import http.client
@@ -24,22 +24,24 @@ from edge.web import addresses, client, proxies
 
 CONNECT_WITHIN = 5.0  # seconds
 LEADER_WITHIN = 20.0
-"""Seconds for one of several hubs to answer: callers wait while none of them leads."""
-ANSWER_WITHIN = 30.0  # seconds; a long poll adds what it asks for, size adds more
+"""Seconds for one of several hubs to respond; clients wait while there is no leader."""
+ANSWER_WITHIN = 30.0  # seconds; extended by long polls and by data received
 BODY_MAX = 128 * 1024 * 1024  # bytes; 10,000 replicas have about 4 million
 RESTS_FOR = 30.0
-"""Seconds after which a connection is not used again. The hub closes one that rests for
-75 s, while a person is asked perhaps, and what is posted is sent once only."""
+"""Seconds after which an idle connection is not reused.
+
+The hub closes it after 75 s, which can pass at a prompt, and a POST is never retried.
+"""
 FRESH_FOR = 5.0
-"""Seconds after which nothing that was asked ahead is used: a person may have typed a
-passphrase meanwhile. The hub closes a connection that never asked anything after 10 s,
-and its answers get old."""
-AHEAD_MAX = 16  # questions
-READ_MAX = 64 * 1024  # bytes of an answer without an end, at once
+"""Seconds after which prefetched responses are discarded, as when the user typed a
+passphrase meanwhile. They go stale, and the hub closes an unused connection after 10 s.
+"""
+AHEAD_MAX = 16  # requests
+READ_MAX = 64 * 1024  # bytes per read of a streaming response
 
 
 class Address(msgspec.Struct, frozen=True, kw_only=True):
-    """Where to connect; ``port`` is explicit."""
+    """A server's scheme, host and explicit port."""
 
     scheme: str
     host: str
@@ -52,16 +54,16 @@ class Address(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Reply(msgspec.Struct, frozen=True, kw_only=True):
-    """What a server answered, all of it."""
+    """A complete HTTP response."""
 
     status: int
     body: bytes
     headers: Mapping[str, str] = msgspec.field(default_factory=dict)
-    """By lower-case name."""
+    """Keyed by lower-case header name."""
 
 
 def address(url: str, *, port: int = 0) -> Address:
-    """Return the parts of ``https://host:port``; ``port`` when none is written."""
+    """Parse ``https://host:port``; ``port`` is the default if the URL has none."""
     try:
         parts = urlsplit(url)
         number = parts.port or port or client.DEFAULT_PORTS.get(parts.scheme, 0)
@@ -75,36 +77,36 @@ def address(url: str, *, port: int = 0) -> Address:
 
 
 class Connection:
-    """A connection to one server, opened when first used and again when it broke."""
+    """A connection to one server, opened on first use and reopened after a failure."""
 
     def __init__(
         self,
         at: Address,
         context: ssl.SSLContext | None,
-        judge: client.CertificateCheck | None = None,
+        check_certificate: client.CertificateCheck | None = None,
     ) -> None:
-        """``judge`` sees the server's certificate before a byte of ours is sent."""
+        """``check_certificate`` runs before any data is sent to the server."""
         self.at = at
         self.has_others = False
-        """Whether its name has several addresses, as far as is known."""
+        """Whether the host name resolved to more than one address."""
         self._context = context
-        self._judge = judge
+        self._check_certificate = check_certificate
         self._inner: http.client.HTTPConnection | None = None
         self._used_at = 0.0
-        self._ahead: Ahead | None = None
-        self._early: dict[str, Reply] = {}
+        self._prefetch: Ahead | None = None
+        self._prefetched: dict[str, Reply] = {}
 
     def __enter__(self) -> Self:
-        """Return itself; nothing is opened yet."""
+        """Return the connection without opening it."""
         return self
 
     def __exit__(self, *_: object) -> None:
-        """Close what is open."""
+        """Close the connection."""
         self.close()
 
     def close(self) -> None:
         """Close the connection; the next request opens it again."""
-        self._ahead = None  # nobody waits for it: it ends with the program
+        self._prefetch = None  # not joined: the thread ends with the program
         if self._inner is not None:
             self._inner.close()
             self._inner = None
@@ -116,23 +118,23 @@ class Connection:
         return (sock.getpeercert() or {}) if isinstance(sock, ssl.SSLSocket) else {}
 
     def ask_ahead(self, paths: Iterable[str], headers: Mapping[str, str]) -> None:
-        """Connect in the background, and ask there what `get` will be asked soon.
+        """Connect in the background and prefetch responses that `get` will need.
 
-        What goes wrong is raised where somebody first needs the connection.
+        Any error is raised when the connection is first used.
         """
-        twin = Connection(self.at, self._context, self._judge)
-        self._ahead = Ahead(twin, paths, headers)
+        background = Connection(self.at, self._context, self._check_certificate)
+        self._prefetch = Ahead(background, paths, headers)
 
-    def go_on_from(self, ahead: "Ahead") -> None:
-        """Use the connection that somebody else opened ahead, and its answers."""
-        self._ahead = ahead
+    def go_on_from(self, prefetch: "Ahead") -> None:
+        """Use the connection and responses of a prefetch started elsewhere."""
+        self._prefetch = prefetch
 
     def open(self) -> None:
-        """Connect and judge the server's certificate, if that was not done yet."""
+        """Connect and verify the server's certificate, unless already connected."""
         if self._inner is None or self._inner.sock is None:  # the server closed it
             problem = f"cannot reach {self.at}"
             with client.as_unreachable(problem), client.as_trust_error(self.at):
-                self._inner = self._opened()
+                self._inner = self._connect()
             self._inner.response_class = client.TimedResponse
             self._used_at = time.monotonic()
 
@@ -143,23 +145,23 @@ class Connection:
         *,
         wait: float = 0.0,
     ) -> Reply:
-        """Return the answer to a GET; ``wait`` seconds are added to the deadline."""
-        self._take_over()
-        if (early := self._early.pop(path, None)) is not None:
-            return early
+        """Send a GET request; ``wait`` seconds are added to the timeout."""
+        self._join_prefetch()
+        if (prefetched := self._prefetched.pop(path, None)) is not None:
+            return prefetched
         was_open = self._inner is not None
         self.open()
         try:
-            return self._ask("GET", path, None, headers or {}, wait)
+            return self._request("GET", path, None, headers or {}, wait)
         except Unreachable:
             if not was_open and not self.has_others:
                 raise
-        return self._ask("GET", path, None, headers or {}, wait)
+        return self._request("GET", path, None, headers or {}, wait)
 
     def post(
         self, path: str, body: bytes, headers: Mapping[str, str] | None = None
     ) -> Reply:
-        """Return the answer to a POST of JSON, which is sent once only."""
+        """Send a POST request with a JSON body; it is never retried."""
         return self.send("POST", path, body, headers or {})
 
     def send(
@@ -170,49 +172,50 @@ class Connection:
         headers: Mapping[str, str],
         wait: float = 0.0,
     ) -> Reply:
-        """Return the answer to what may change something, which is sent once only."""
-        kind = {"Content-Type": "application/json"} if body is not None else {}
-        return self._ask(method, path, body, {**kind, **headers}, wait)
+        """Send a request that may change state; it is never retried."""
+        content_type = {"Content-Type": "application/json"} if body is not None else {}
+        return self._request(method, path, body, {**content_type, **headers}, wait)
 
     def stream(
         self, path: str, headers: Mapping[str, str], *, silence: float
     ) -> tuple[Reply, Iterator[bytes]]:
-        """Return the head of an answer without an end, and its bytes as they come.
+        """Start a streaming GET; return the status and an iterator over the body.
 
-        They end when the server ends them, or with `Unreachable` after ``silence``
-        seconds without any. What is no success has an end, and is all in the reply.
+        The iterator ends with the stream, or raises `Unreachable` after
+        ``idle_timeout`` seconds without data. An error response is returned complete in
+        the reply.
         """
-        answer = self._answer("GET", path, None, headers, 0.0)
-        if answer.status != http.HTTPStatus.OK:
-            return self._reply(answer), iter(())
-        client.use_idle_timeout(answer, silence)
-        return Reply(status=answer.status, body=b""), self._told(answer)
+        response = self._start_request("GET", path, None, headers, 0.0)
+        if response.status != http.HTTPStatus.OK:
+            return self._read_reply(response), iter(())
+        client.use_idle_timeout(response, silence)
+        return Reply(status=response.status, body=b""), self._read_chunks(response)
 
-    def _take_over(self) -> None:
-        """Go on with the connection that was opened ahead, and with its answers."""
-        if (ahead := self._ahead) is None:
+    def _join_prefetch(self) -> None:
+        """Wait for the prefetch, and take over its connection and responses."""
+        if (prefetch := self._prefetch) is None:
             return
-        ahead.join()
-        self._ahead = None
-        if ahead.trouble is not None:
-            raise ahead.trouble
-        twin = ahead.connection
-        self.has_others = twin.has_others
-        if time.monotonic() - twin._used_at > FRESH_FOR:  # noqa: SLF001 - ours
-            twin.close()
+        prefetch.join()
+        self._prefetch = None
+        if prefetch.trouble is not None:
+            raise prefetch.trouble
+        background = prefetch.connection
+        self.has_others = background.has_others
+        if time.monotonic() - background._used_at > FRESH_FOR:  # noqa: SLF001 - ours
+            background.close()
             return
-        self._inner, self._used_at = twin._inner, twin._used_at  # noqa: SLF001
-        self._early = ahead.replies
+        self._inner, self._used_at = background._inner, background._used_at  # noqa: SLF001
+        self._prefetched = prefetch.replies
 
-    def _told(self, answer: http.client.HTTPResponse) -> Iterator[bytes]:
+    def _read_chunks(self, response: http.client.HTTPResponse) -> Iterator[bytes]:
         try:
             with client.as_unreachable(f"lost the connection to {self.at}"):
-                while part := answer.read1(READ_MAX):
-                    yield part
+                while chunk := response.read1(READ_MAX):
+                    yield chunk
         finally:
             self.close()
 
-    def _ask(
+    def _request(
         self,
         method: str,
         path: str,
@@ -220,13 +223,13 @@ class Connection:
         headers: Mapping[str, str],
         wait: float,
     ) -> Reply:
-        answer = self._answer(method, path, body, headers, wait)
+        response = self._start_request(method, path, body, headers, wait)
         with self._errors():
-            reply = self._reply(answer)
+            reply = self._read_reply(response)
         self._used_at = time.monotonic()
         return reply
 
-    def _answer(
+    def _start_request(
         self,
         method: str,
         path: str,
@@ -234,8 +237,8 @@ class Connection:
         headers: Mapping[str, str],
         wait: float,
     ) -> http.client.HTTPResponse:
-        """Return an answer of which the head has come."""
-        self._take_over()
+        """Send a request, and return the response once its headers have arrived."""
+        self._join_prefetch()
         if time.monotonic() - self._used_at > RESTS_FOR:
             self.close()
         self.open()
@@ -255,80 +258,88 @@ class Connection:
             self.close()
             raise
 
-    def _opened(self) -> http.client.HTTPConnection:
+    def _connect(self) -> http.client.HTTPConnection:
         host, port, context = self.at.host, self.at.port, self._context
-        proxy = context and proxies.choose(self.at.scheme, host, port, os.environ)
+        proxy = (
+            proxies.choose(self.at.scheme, host, port, os.environ) if context else None
+        )
         inner = client.new_connection(host, port, context, proxy, CONNECT_WITHIN)
-        found = addresses.of(host, port) if context and not proxy else ()
-        self.has_others = len(found) > 1
+        resolved = addresses.of(host, port) if context and not proxy else ()
+        self.has_others = len(resolved) > 1
         try:
             if context and self.has_others:
-                inner.sock = addresses.first(found, partial(self._secured, context))
+                inner.sock = addresses.first(
+                    resolved, partial(self._connect_tls, context)
+                )
             else:
                 inner.connect()
-            _notice_a_death(inner.sock)
-            if self._judge is not None and isinstance(inner.sock, ssl.SSLSocket):
-                self._judge(inner.sock.getpeercert() or {})
+            _enable_keepalive(inner.sock)
+            if self._check_certificate is not None and isinstance(
+                inner.sock, ssl.SSLSocket
+            ):
+                self._check_certificate(inner.sock.getpeercert() or {})
         except BaseException:
             inner.close()
             raise
         return inner
 
-    def _secured(self, context: ssl.SSLContext, address: str) -> socket.socket:
+    def _connect_tls(self, context: ssl.SSLContext, address: str) -> socket.socket:
         with socket.create_connection((address, self.at.port), CONNECT_WITHIN) as plain:
             plain.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             plain.settimeout(LEADER_WITHIN)
             return context.wrap_socket(plain, server_hostname=self.at.host)
 
-    def _reply(self, answer: http.client.HTTPResponse) -> Reply:
-        body = client.read_body(answer, BODY_MAX, self.at)
-        headers = {name.lower(): value for name, value in answer.getheaders()}
-        return Reply(status=answer.status, body=body, headers=headers)
+    def _read_reply(self, response: http.client.HTTPResponse) -> Reply:
+        body = client.read_body(response, BODY_MAX, self.at)
+        headers = {name.lower(): value for name, value in response.getheaders()}
+        return Reply(status=response.status, body=body, headers=headers)
 
 
 class Ahead(threading.Thread):
-    """Opens a connection and asks some questions while the program still loads."""
+    """A thread that connects and prefetches responses while the program loads."""
 
     def __init__(
         self,
         connection: Connection,
         paths: Iterable[str],
         headers: Mapping[str, str],
-        then: Callable[[Reply], str] = lambda _: "",
+        next_path: Callable[[Reply], str] = lambda _: "",
     ) -> None:
-        """Begin at once; nobody else uses the connection until it is done.
+        """Start the thread, which has exclusive use of the connection until it ends.
 
-        ``then`` names what to ask because of an answer, "" for nothing.
+        ``next_path`` returns a follow-up path for a response, or "" for none.
         """
         super().__init__(name="ahead", daemon=True)
         self.connection = connection
         self.replies: dict[str, Reply] = {}
-        """By path; a refusal is left out: who asks again may ask in another way."""
+        """By path. Error responses are omitted: the caller may retry differently."""
         self.trouble: Exception | None = None
         self._paths = list(paths)
-        self._then = then
+        self._next_path = next_path
         self._headers = headers
         self.start()
 
     def run(self) -> None:
-        """Ask, and keep the answers, or why there are none."""
+        """Fetch the paths, and store the responses or the error."""
         try:
             self.connection.open()
             for path in self._paths:
                 reply = self.connection.get(path, self._headers)
                 if reply.status == http.HTTPStatus.OK:
                     self.replies[path] = reply
-                    if len(self._paths) < AHEAD_MAX and (more := self._then(reply)):
+                    if len(self._paths) < AHEAD_MAX and (
+                        more := self._next_path(reply)
+                    ):
                         self._paths.append(more)
-        except Exception as error:  # noqa: BLE001 - raised where somebody waits for it
+        except Exception as error:  # noqa: BLE001 - re-raised by the joining thread
             self.trouble = error
 
 
-def _notice_a_death(sock: socket.socket) -> None:
-    """Have the kernel ask a silent hub whether it is there, see tcp(7).
+def _enable_keepalive(sock: socket.socket) -> None:
+    """Enable TCP keepalive, so a dead hub is noticed in about 9 s; see tcp(7).
 
-    One that lost its power closes nothing: a question that may wait for half a minute
-    would wait in vain for longer than that. So it fails after about nine seconds.
+    A hub that loses power does not close its connections, so a 30 s long poll would
+    otherwise wait even longer than that.
     """
     sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
     sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, 3)

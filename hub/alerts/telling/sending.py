@@ -1,7 +1,7 @@
-"""Sends one notice one way; `WITHIN` bounds it, whatever the server does.
+"""Sends an alert notification by webhook or email, within `SEND_TIMEOUT`.
 
-A webhook's name is asked for once, and the connection goes to an address that was
-judged. A redirect is not followed: it is an answer that says no.
+A webhook's host name is resolved once, and the connection goes to an address that
+passed the address check. Redirects are not followed; they count as failures.
 """
 
 import http.client
@@ -18,39 +18,39 @@ from hub.alerts.telling import inward, ways
 from hub.alerts.telling.ways import Email, Webhook
 
 WITHIN = 20.0
-"""Seconds for each step, and for all of them once somebody answers."""
+"""Seconds for each step, and for the whole exchange once connected."""
 GOOD = range(200, 300)
 
 
 def post(
-    way: Webhook, content: bytes, headers: Mapping[str, str], within: float = WITHIN
+    webhook: Webhook, content: bytes, headers: Mapping[str, str], within: float = WITHIN
 ) -> None:
-    """Post to a webhook; raise `Unreachable` unless it says that it took it."""
-    parts, port = ways.address(way.url)
+    """Post to a webhook; raise `Unreachable` unless it returns a 2xx status."""
+    parts, port = ways.address(webhook.url)
     host = parts.hostname or ""
     path = (parts.path or "/") + (f"?{parts.query}" if parts.query else "")
     with (
         _errors(host),
-        _reached(host, port, way) as line,
-        client.deadline(line, within),
+        _connect(host, port, webhook) as sock,
+        client.deadline(sock, within),
     ):
         connection = http.client.HTTPConnection(host, port)
-        connection.sock = _secured(line, host) if parts.scheme == "https" else line
+        connection.sock = _wrap_tls(sock, host) if parts.scheme == "https" else sock
         try:
             connection.request("POST", path, content, dict(headers))
             status = connection.getresponse().status
         finally:
             connection.close()
     if status not in GOOD:
-        raise Unreachable(f"cannot tell {host}: it answered {status}")
+        raise Unreachable(f"cannot notify {host}: it returned HTTP {status}")
 
 
-def mail(way: Email, message: EmailMessage) -> None:
-    """Hand a mail to its server; raise `Unreachable` unless it took it for all.
+def mail(channel: Email, message: EmailMessage) -> None:
+    """Send an email; raise `Unreachable` unless every recipient is accepted.
 
-    Always under TLS: a server without it gets neither login nor mail.
+    TLS is required: a server without it receives neither credentials nor the message.
     """
-    parts, port = ways.address(way.server)
+    parts, port = ways.address(channel.server)
     host, context = parts.hostname or "", ssl.create_default_context()
     is_secure = parts.scheme == "smtps"
     with _errors(host):
@@ -63,40 +63,40 @@ def mail(way: Email, message: EmailMessage) -> None:
         with server, client.deadline(server.sock, WITHIN):
             if not is_secure:
                 server.starttls(context=context)
-            if way.user:
-                server.login(way.user, way.password)
+            if channel.user:
+                server.login(channel.user, channel.password)
             refused = server.send_message(message)
     if refused:
-        raise Unreachable(f"cannot tell {', '.join(sorted(refused))}: {host} refuses")
+        raise Unreachable(f"cannot notify {', '.join(sorted(refused))}: {host} refused")
 
 
-def _secured(line: socket.socket, host: str) -> ssl.SSLSocket:
-    return ssl.create_default_context().wrap_socket(line, server_hostname=host)
+def _wrap_tls(sock: socket.socket, host: str) -> ssl.SSLSocket:
+    return ssl.create_default_context().wrap_socket(sock, server_hostname=host)
 
 
 @contextmanager
-def _reached(host: str, port: int, way: Webhook) -> Iterator[socket.socket]:
-    """Connect to the first address of a host to which a webhook may lead."""
-    found = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)
-    addresses = dict.fromkeys(str(each[4][0]) for each in found)
+def _connect(host: str, port: int, webhook: Webhook) -> Iterator[socket.socket]:
+    """Connect to the first address of a host that the webhook is allowed to reach."""
+    records = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)
+    addresses = dict.fromkeys(str(each[4][0]) for each in records)
     problems = {
         each: inward.problem(
-            each, is_written=each == host, is_private_meant=way.private
+            each, is_written=each == host, is_private_meant=webhook.private
         )
         for each in addresses
     }
-    good = [each for each, problem in problems.items() if not problem]
-    if not good:
-        raise Unreachable(f"cannot tell {host}: {next(iter(problems.values()))}")
-    with socket.create_connection((good[0], port), timeout=WITHIN) as line:
-        yield line
+    allowed = [each for each, problem in problems.items() if not problem]
+    if not allowed:
+        raise Unreachable(f"cannot notify {host}: {next(iter(problems.values()))}")
+    with socket.create_connection((allowed[0], port), timeout=WITHIN) as sock:
+        yield sock
 
 
 @contextmanager
 def _errors(host: str) -> Iterator[None]:
-    """Say what went wrong; a server's own words may be long, and hold anything."""
+    """Raise `Unreachable`, with the server's untrusted text shortened and quoted."""
     try:
         yield
     except client.NETWORK_ERRORS as error:  # SMTP errors are `OSError`s too
-        said = client.describe_error(error)
-        raise Unreachable(f"cannot tell {host}: {said[:200]!r}") from error
+        reason = client.describe_error(error)
+        raise Unreachable(f"cannot notify {host}: {reason[:200]!r}") from error

@@ -28,7 +28,7 @@ def test_a_webhook_gets_what_is_posted() -> None:
 def test_a_redirect_is_not_followed() -> None:
     """Else a stranger's server would choose what in the hub's network is called."""
     with receiving() as inside, receiving(status=307, where=inside.url) as server:
-        with pytest.raises(Unreachable, match="answered 307"):
+        with pytest.raises(Unreachable, match="returned HTTP 307"):
             sending.post(Webhook(url=server.url), b"{}", {})
         assert (len(server.posted), inside.posted) == (1, [])
 
@@ -68,7 +68,7 @@ def test_nobody_there_is_a_sentence() -> None:
     """It is tried again."""
     with receiving() as server:
         url = server.url
-    with pytest.raises(Unreachable, match=f"cannot tell {HERE}"):
+    with pytest.raises(Unreachable, match=f"cannot notify {HERE}"):
         sending.post(Webhook(url=url), b"{}", {})
 
 
