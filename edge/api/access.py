@@ -13,7 +13,7 @@ class CertificateRow(Struct, frozen=True, kw_only=True):
     name: str
     serial: Annotated[str, Meta(description="hexadecimal")]
     operators: Annotated[
-        tuple[str, ...], Meta(description="who requested it; empty if not recorded")
+        tuple[str, ...], Meta(description="the requesters; empty if not recorded")
     ]
     issued_at: At
     ends_at: At

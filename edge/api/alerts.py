@@ -1,4 +1,4 @@
-"""What the hub tells of alerts: what is wrong, since when, and what to do about it."""
+"""API types for alerts."""
 
 from typing import Annotated
 
@@ -8,32 +8,32 @@ from edge.api.nodes import At
 from edge.names import Counter
 
 SUBJECTS_MAX = 100
-"""Names in one row; `count` says how many there are."""
+"""The most names listed in one alert; `count` has the total."""
 
 
 class AlertRow(Struct, frozen=True, kw_only=True):
-    """Something that is wrong, or was: it begins once and ends once."""
+    """An active or resolved alert; it fires once and is resolved once."""
 
-    id: Annotated[str, Meta(description="the same for as long as it is kept")]
-    kind: Annotated[str, Meta(description="what is wrong, a word for programs")]
-    text: Annotated[str, Meta(description="what is so, in a sentence")]
-    advice: Annotated[str, Meta(description="what to do, often a command")] = ""
+    id: Annotated[str, Meta(description="stable for the alert's lifetime")]
+    kind: Annotated[str, Meta(description="machine-readable alert type")]
+    text: Annotated[str, Meta(description="a one-sentence summary")]
+    advice: Annotated[str, Meta(description="the remedy, often a command")] = ""
     began_at: At
-    ended_at: Annotated[At, Meta(description="0 while it goes on")] = 0.0
+    ended_at: Annotated[At, Meta(description="0 while the alert is active")] = 0.0
     subjects: Annotated[
         tuple[str, ...],
-        Meta(description=f"devices, deployments, …; the first {SUBJECTS_MAX}"),
+        Meta(description=f"affected devices, deployments, …; the first {SUBJECTS_MAX}"),
     ] = ()
-    count: Annotated[Counter, Meta(description="how many subjects there are")] = 0
+    count: Annotated[Counter, Meta(description="total number of subjects")] = 0
     sites: Annotated[
-        tuple[str, ...], Meta(description=f"where; the first {SUBJECTS_MAX}")
+        tuple[str, ...], Meta(description=f"affected sites; the first {SUBJECTS_MAX}")
     ] = ()
 
 
 class Alerts(Struct, frozen=True, kw_only=True):
-    """What is wrong now, oldest first, and what ended lately."""
+    """Active alerts, oldest first, and recently resolved ones."""
 
     alerts: tuple[AlertRow, ...] = ()
     ended: Annotated[
-        tuple[AlertRow, ...], Meta(description="the newest that ended, newest first")
+        tuple[AlertRow, ...], Meta(description="recently resolved alerts, newest first")
     ] = ()

@@ -1,23 +1,23 @@
-"""What the hub found when it tried its broker."""
+"""API types for the results of the hub's checks of its MQTT broker."""
 
 from typing import Annotated
 
 from msgspec import Meta, Struct
 
 CHECKED_WITHIN = 240.0
-"""Seconds after which the hub gives up what it has not asked yet."""
+"""Seconds after which the hub skips the remaining checks."""
 
 
 class BrokerCheck(Struct, frozen=True, kw_only=True):
-    """One question, and what its answer means."""
+    """The result of one broker check."""
 
-    name: Annotated[str, Meta(description="a word that docs/brokers.md explains")]
+    name: Annotated[str, Meta(description="check name; see docs/brokers.md")]
     level: Annotated[str, Meta(description="`ok`, `warning` or `problem`")]
     text: str
-    advice: Annotated[str, Meta(description="which setting gives what is missing")] = ""
+    advice: Annotated[str, Meta(description="the broker setting that fixes it")] = ""
 
 
 class BrokerChecks(Struct, frozen=True, kw_only=True):
-    """The questions that could be asked, in their order."""
+    """The results of the broker checks that could be run, in order."""
 
     checks: tuple[BrokerCheck, ...] = ()

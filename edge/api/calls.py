@@ -1,4 +1,4 @@
-"""How calls to devices travel over the hub's API: sealed frames, in base64."""
+"""API types for remote calls to devices: encrypted frames in base64."""
 
 from typing import Annotated
 
@@ -10,24 +10,24 @@ FRAMES_MAX = 64
 
 
 class Outbound(Struct, frozen=True, kw_only=True):
-    """What an operator's program says to a device."""
+    """Frames that an operator's client sends to a device."""
 
     frames: Annotated[
         tuple[bytes, ...],
-        Meta(min_length=1, max_length=FRAMES_MAX, description="of one call, sealed"),
+        Meta(min_length=1, max_length=FRAMES_MAX, description="encrypted; of one call"),
     ]
 
 
 class Inbound(Struct, frozen=True, kw_only=True):
-    """What a device said."""
+    """Frames received from a device."""
 
     frames: tuple[bytes, ...] = ()
     last: Annotated[
-        Counter, Meta(description="the number of the last one: `after` of the next")
+        Counter, Meta(description="last frame number; pass it as `after` next time")
     ] = 0
 
 
 class Passed(Struct, frozen=True, kw_only=True):
-    """The frames are on their way."""
+    """Confirms that the hub forwarded the frames."""
 
-    frames: Annotated[Counter, Meta(description="how many")]
+    frames: Annotated[Counter, Meta(description="number of frames")]

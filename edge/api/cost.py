@@ -1,4 +1,4 @@
-"""What the hub tells of what devices cost: bytes on the wire, and bytes on flash."""
+"""API types for the network traffic and disk writes of devices."""
 
 from typing import Annotated
 
@@ -8,7 +8,7 @@ from edge.api.nodes import At
 
 
 class WorkloadCost(Struct, frozen=True, kw_only=True):
-    """What all replicas of a workload on one device cost."""
+    """Bytes received, sent and written by a workload's replicas on one device."""
 
     workload: Annotated[str, Meta(description="deployment/workload")]
     received: float = 0.0
@@ -17,25 +17,25 @@ class WorkloadCost(Struct, frozen=True, kw_only=True):
 
 
 class CostRow(Struct, frozen=True, kw_only=True):
-    """What a device cost in the last day: bytes."""
+    """Bytes received, sent and written by a device in the last day."""
 
     node: str
     site: str
     measured_for: Annotated[
-        float, Meta(description="seconds that this is about, a day at most")
+        float, Meta(description="seconds covered, at most a day")
     ] = 0.0
     received: float = 0.0
     sent: float = 0.0
-    written: Annotated[float, Meta(description="to its disks")] = 0.0
+    written: Annotated[float, Meta(description="bytes written to disk")] = 0.0
     workloads: tuple[WorkloadCost, ...] = ()
     features: Annotated[
         dict[str, float],
-        Meta(description="what hub and device said to each other, since `counted_at`"),
+        Meta(description="hub traffic in bytes by feature, since `counted_at`"),
     ] = {}
 
 
 class Costs(Struct, frozen=True, kw_only=True):
-    """What every device costs, by name."""
+    """Network traffic and disk writes of all devices, sorted by name."""
 
-    counted_at: Annotated[At, Meta(description="when the hub began to count features")]
+    counted_at: Annotated[At, Meta(description="start of the counts by feature")]
     nodes: tuple[CostRow, ...] = ()

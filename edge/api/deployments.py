@@ -1,6 +1,7 @@
-"""What the hub tells of deployments, their versions and their rollouts.
+"""API types for deployments, their revisions and their rollouts.
 
-Versions count from 1, so 0 is none; waves count from 1, as people do.
+Revisions (fields named ``version``) count from 1, so 0 means none. Waves also count
+from 1.
 """
 
 from typing import Annotated
@@ -22,30 +23,29 @@ PHASES = (
     "failed",
     "aborted",
 )
-"""What a rollout can be in."""
 
 
 class DeploymentRow(Struct, frozen=True, kw_only=True):
-    """A deployment in a line."""
+    """A summary of one deployment."""
 
     name: str
     version: Counter
     workloads: tuple[str, ...] = ()
-    expected: Annotated[Counter, Meta(description="replicas that have a place")] = 0
+    expected: Annotated[Counter, Meta(description="replicas assigned to a device")] = 0
     healthy: Annotated[
-        Counter, Meta(description="replicas that are healthy at this version")
+        Counter, Meta(description="replicas that are healthy at this revision")
     ] = 0
-    unplaced: Annotated[Counter, Meta(description="replicas without a place")] = 0
+    unplaced: Annotated[Counter, Meta(description="unschedulable replicas")] = 0
 
 
 class Deployments(Struct, frozen=True, kw_only=True):
-    """Every deployment there is, by name."""
+    """All deployments, sorted by name."""
 
     deployments: tuple[DeploymentRow, ...] = ()
 
 
 class Expected(Struct, frozen=True, kw_only=True):
-    """A replica that the hub wants on a device."""
+    """A replica that the hub has assigned to a device."""
 
     slot: str
     node: str
@@ -53,131 +53,127 @@ class Expected(Struct, frozen=True, kw_only=True):
 
 
 class UnplacedRow(Struct, frozen=True, kw_only=True):
-    """A replica without a place, or an `every` workload without a device."""
+    """An unschedulable replica, or an `every` workload that matches no device."""
 
-    slot: Annotated[str, Meta(description="empty where no device has the label")] = ""
+    slot: Annotated[str, Meta(description="empty if no device has the label")] = ""
     workload: str = ""
     reasons: Annotated[
         dict[str, str], Meta(description="device → why it cannot run there")
     ] = {}
-    problem: Annotated[str, Meta(description="the same in a sentence")] = ""
+    problem: Annotated[str, Meta(description="the reasons in one sentence")] = ""
 
 
 class SealedTextRow(SealedText, frozen=True, forbid_unknown_fields=False):
-    """Text in a box, and the key of the box sealed to each who may read it."""
+    """Encrypted text, with its key sealed to each authorised reader."""
 
 
 def log_row(log: SealedText | None) -> SealedTextRow | None:
-    """Return the last lines of what failed, as the API tells them."""
+    """Convert a failed replica's encrypted log tail to its API type."""
     return SealedTextRow(box=log.box, keys=log.keys) if log else None
 
 
 class FailureRow(Struct, frozen=True, kw_only=True):
-    """A replica on which the newest version fails, as its device says."""
+    """A replica that fails at the newest revision, as reported by its device."""
 
     slot: str
     node: str
     reason: str = ""
     log: Annotated[
         SealedTextRow | None,
-        Meta(description="its last lines, which operators can open"),
+        Meta(description="its last log lines, encrypted for operators"),
     ] = None
 
 
 class Status(Struct, frozen=True, kw_only=True):
-    """How a deployment stands."""
+    """The status of a deployment and its replicas."""
 
     name: str
     version: Counter
-    digest: Annotated[str, Meta(description="of the signed document")] = ""
+    digest: Annotated[str, Meta(description="digest of the signed document")] = ""
     deleted: bool = False
     expected: tuple[Expected, ...] = ()
     unplaced: tuple[UnplacedRow, ...] = ()
     replicas: tuple[ReplicaRow, ...] = ()
     failures: Annotated[
         tuple[FailureRow, ...],
-        Meta(description="where the newest version ended again and again"),
+        Meta(description="replicas that keep failing at the newest revision"),
     ] = ()
 
 
 class Revision(Struct, frozen=True, kw_only=True):
-    """A version of a deployment."""
+    """One revision in a deployment's history."""
 
     version: Counter
     issued_at: At = 0.0
-    deleted: Annotated[bool, Meta(description="whether it ended the deployment")] = (
-        False
-    )
+    deleted: Annotated[bool, Meta(description="whether this is a deletion")] = False
     is_newest: bool = False
-    workloads: Annotated[Counter, Meta(description="how many")] = 0
+    workloads: Annotated[Counter, Meta(description="number of workloads")] = 0
 
 
 class UnitRow(Struct, frozen=True, kw_only=True):
-    """A replica in a rollout."""
+    """The rollout status of one replica."""
 
     slot: str
     node: str
     site: str = ""
     wave: Counter = 0
-    version: Annotated[Counter, Meta(description="the one it runs")] = 0
-    wanted: Annotated[Counter, Meta(description="the one it is to run")] = 0
+    version: Annotated[Counter, Meta(description="its current revision")] = 0
+    wanted: Annotated[Counter, Meta(description="its desired revision")] = 0
     state: str = ""
     healthy: bool = False
     proved: Annotated[
         bool,
-        Meta(description="whether the new version was healthy for as long as asked"),
+        Meta(description="whether the new revision stayed healthy for its bake time"),
     ] = False
-    bad: Annotated[bool, Meta(description="whether the new version failed here")] = (
-        False
-    )
+    bad: Annotated[bool, Meta(description="whether the new revision failed")] = False
     online: bool = True
     reason: str = ""
     log: Annotated[
         SealedTextRow | None,
-        Meta(description="the last lines of what failed, which operators can open"),
+        Meta(description="the last log lines of a failure, encrypted for operators"),
     ] = None
 
 
 class ControlRow(Struct, frozen=True, kw_only=True):
-    """The operators' newest word on a rollout."""
+    """The latest operator command for a rollout, such as pause or abort."""
 
     version: Counter
     action: str
-    target: Annotated[Counter, Meta(description="the version it is about")]
+    target: Annotated[Counter, Meta(description="the revision it applies to")]
 
 
 class RolloutRow(Struct, frozen=True, kw_only=True):
-    """Where the rollout of a deployment's newest version stands."""
+    """The rollout status of a deployment's newest revision."""
 
     name: str
     version: Counter
-    fallback: Annotated[Counter, Meta(description="the one to go back to")] = 0
-    strategy: Annotated[str, Meta(description="empty where there are no limits")] = ""
+    fallback: Annotated[Counter, Meta(description="the revision to roll back to")] = 0
+    strategy: Annotated[str, Meta(description="empty without rollout limits")] = ""
     phase: Annotated[
         str,
         Meta(
             description="`waiting` for its window until `deadline`; `promotable` when "
-            "both sets of a blue-green rollout run and the operator decides; `idle` "
-            "where there are no limits",
+            "both sets of a blue-green rollout run and await the operator; `idle` "
+            "without rollout limits",
             extra_json_schema={"enum": PHASES},
         ),
     ] = "idle"
-    wave: Annotated[Counter, Meta(description="the open one")] = 0
-    waves: Annotated[Counter, Meta(description="how many there are")] = 0
+    wave: Annotated[Counter, Meta(description="the current wave")] = 0
+    waves: Annotated[Counter, Meta(description="number of waves")] = 0
     reason: str = ""
-    since: Annotated[At, Meta(description="when it came to this phase and wave")] = 0.0
+    since: Annotated[At, Meta(description="when this phase and wave began")] = 0.0
     deadline: Annotated[
         float | None,
-        Meta(description="when this phase is over, epoch seconds; null for never"),
+        Meta(description="when this phase ends, epoch seconds; null for never"),
     ] = None
     unavailable: Annotated[Counter, Meta(description="replicas that are down")] = 0
-    allowed: Annotated[Counter, Meta(description="how many may be")] = 0
+    allowed: Annotated[Counter, Meta(description="replicas that may be down")] = 0
     control: ControlRow | None = None
     stranded: Annotated[
         tuple[str, ...],
         Meta(
-            description="devices that have to change and for whom no evidence is left: "
-            "they do on a promote, or on an abort while all go back"
+            description="devices that must change but lack the health proofs to do so; "
+            "a promote updates them, as does an abort during a rollback"
         ),
     ] = ()
     units: tuple[UnitRow, ...] = ()

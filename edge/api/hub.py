@@ -1,4 +1,4 @@
-"""What the hub says of itself, of sessions and documents, of events and refusals."""
+"""API types for hub information, sessions, document submission, events and errors."""
 
 from typing import Annotated
 
@@ -9,27 +9,28 @@ from edge.names import Counter
 
 
 class HubWord(Struct, frozen=True, kw_only=True):
-    """What a hub says of itself before anyone trusts it."""
+    """A hub's unauthenticated self-description, read before it is trusted."""
 
     fleet: str = ""
     key: str
-    ca: Annotated[str, Meta(description="certificate of its authority, PEM")]
+    ca: Annotated[str, Meta(description="its CA certificate, PEM")]
     url: str
     broker: str
     version: str = ""
     adopted: bool = False
     asks_for: Annotated[
-        str, Meta(description="what a hub restored from a backup asks devices for")
+        str, Meta(description="what a restored hub requests from devices")
     ] = ""
     schema: Annotated[
-        Counter, Meta(description="the highest schema number of orders it reads")
+        Counter, Meta(description="the highest document schema version it supports")
     ] = 1
     learns_names: Annotated[
-        bool, Meta(description="whether its certificate takes up the name root signs")
+        bool,
+        Meta(description="whether it adds the root-signed name to its certificate"),
     ] = False
     box: Annotated[
         str,
-        Meta(description="its keys, sealed to root, until they are in the trust, PEM"),
+        Meta(description="its keys, sealed to root, until trust contains them; PEM"),
     ] = ""
 
 
@@ -39,32 +40,32 @@ class HubRow(Struct, frozen=True, kw_only=True):
     address: Annotated[str, Meta(description="where the other hubs reach it")]
     role: Annotated[
         str,
-        Meta(description="`leader`, `follower`, or `silent`: connected, and it hangs"),
+        Meta(description="`leader`, `follower`, or `silent` (connected but hung)"),
     ]
     since: At = 0.0
-    term: Annotated[Counter, Meta(description="the leader's; rises with each one")] = 0
+    term: Annotated[Counter, Meta(description="the leader's election term")] = 0
 
     @property
     def told(self) -> str:
-        """Return it for people, to be followed by since when."""
-        does = {"leader": f"leads in term {self.term}", "follower": "follows"}
-        return f"{self.address} {does.get(self.role, f'is {self.role}')}"
+        """Return the hub's address and role, to be followed by "since" and a time."""
+        roles = {"leader": f"leads in term {self.term}", "follower": "follows"}
+        return f"{self.address} {roles.get(self.role, f'is {self.role}')}"
 
 
 class Hubs(Struct, frozen=True, kw_only=True):
-    """The leader first; none for a hub with a database of its own."""
+    """The hubs that share a database, leader first; empty for a standalone hub."""
 
     hubs: tuple[HubRow, ...] = ()
 
 
 class Packages(Struct, frozen=True, kw_only=True):
-    """Debian packages of devices that a hub hands out, by the names of their files."""
+    """File names of the Debian packages that the hub serves to devices."""
 
     packages: tuple[str, ...] = ()
 
 
 class Result(Struct, frozen=True, kw_only=True):
-    """What became of a document."""
+    """The outcome of submitting one document."""
 
     kind: str = ""
     stream: str = ""
@@ -80,100 +81,97 @@ class Result(Struct, frozen=True, kw_only=True):
 
 
 class Results(Struct, frozen=True, kw_only=True):
-    """What became of a bundle, in its order."""
+    """The outcomes of submitting a bundle, in the order of its documents."""
 
     results: tuple[Result, ...]
 
 
 class Problem(Struct, frozen=True, kw_only=True):
-    """Why a request was refused: a word for programs, a sentence for people."""
+    """Why a request was rejected: a reason code and a message."""
 
     reason: str
     problem: str
 
 
 class Error(Struct, frozen=True, kw_only=True):
-    """A refusal."""
+    """An error response."""
 
     error: Problem
 
 
 class Challenge(Struct, frozen=True, kw_only=True):
-    """What an operator signs to read."""
+    """The nonce that an operator signs to log in for read access."""
 
     nonce: str
     hub: Annotated[str, Meta(description="the hub's key")]
 
 
 class Token(Struct, frozen=True, kw_only=True):
-    """What an answered challenge earns."""
+    """The session token issued for a signed challenge."""
 
     token: str
     expires_in: Annotated[float, Meta(description="seconds")]
 
 
 class Event(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """Something that was decided or refused; parts that say nothing are left out."""
+    """An entry in the fleet's event log; empty fields are omitted."""
 
-    id: Annotated[Counter, Meta(description="rises with each event")] = 0
+    id: Annotated[Counter, Meta(description="increases with each event")] = 0
     at: Annotated[
-        float, Meta(description="when the hub heard of it, in seconds since the epoch")
+        float, Meta(description="when the hub received it, in seconds since the epoch")
     ]
-    kind: Annotated[
-        str, Meta(description="a word that docs/observability.md has a sentence for")
-    ]
+    kind: Annotated[str, Meta(description="the event type; see docs/observability.md")]
     subject: str
     text: str
     happened_at: Annotated[
         At,
-        Meta(description="by the hub's clock; a device that was away tells it later"),
+        Meta(description="by the hub's clock; offline devices report events late"),
     ] = 0.0
     site: str = ""
     node: Annotated[
-        str, Meta(description="the device that did, told or got it, empty: the hub")
+        str, Meta(description="the acting or affected device; empty for the hub")
     ] = ""
     peer: Annotated[
-        str, Meta(description="the other device of it: who is lost, who had the slot")
+        str,
+        Meta(description="the other device: the failed one, or the slot's last owner"),
     ] = ""
     deployment: str = ""
-    slot: Annotated[str, Meta(description="the replica's place, such as web/web.2")] = (
-        ""
-    )
-    version: Annotated[Counter, Meta(description="of the deployment")] = 0
-    term: Annotated[Counter, Meta(description="in which the slot is held")] = 0
+    slot: Annotated[str, Meta(description="replica slot, such as web/web.2")] = ""
+    version: Annotated[Counter, Meta(description="the deployment's revision")] = 0
+    term: Annotated[Counter, Meta(description="the slot's ownership term")] = 0
     cause: Annotated[
         str,
         Meta(
-            description="what led to it: a document with its version, or kind and "
-            "subject of an event before, on the same device"
+            description="the trigger: a document with its version, or the kind and "
+            "subject of an earlier event on the same device"
         ),
     ] = ""
-    operator: Annotated[str, Meta(description="who ordered it")] = ""
+    operator: Annotated[str, Meta(description="the operator who requested it")] = ""
     dead_after: Annotated[
         float,
         Meta(
-            description="of a loss: seconds from the last sign of life of `peer` until "
-            "it was held dead, by the clock of `node`"
+            description="in a failover: seconds from the last heartbeat of `peer` "
+            "until it was declared dead, by the clock of `node`"
         ),
     ] = 0.0
     taken_after: Annotated[
         float, Meta(description="… until the slot was taken over")
     ] = 0.0
     served_after: Annotated[
-        float, Meta(description="… until the slot answered again")
+        float, Meta(description="… until the replica served again")
     ] = 0.0
     run: Annotated[
-        str, Meta(description="of a job: the name of its run, the same in each attempt")
+        str, Meta(description="the name of a job run, the same for all attempts")
     ] = ""
     outcome: Annotated[
         str,
         Meta(
-            description="what became of that: `done`, `failed`, `interrupted`, `again` "
-            "for one that is tried again, `skipped`, or `missed`"
+            description="the run's outcome: `done`, `failed`, `interrupted`, `again` "
+            "(will be retried), `skipped` or `missed`"
         ),
     ] = ""
-    attempt: Annotated[Counter, Meta(description="which one it was, from 1 on")] = 0
-    code: Annotated[Counter, Meta(description="with which its program ended")] = 0
+    attempt: Annotated[Counter, Meta(description="attempt number, from 1")] = 0
+    code: Annotated[Counter, Meta(description="the attempt's exit code")] = 0
     took: Annotated[float, Meta(description="seconds that the attempt ran")] = 0.0
 
 
@@ -184,6 +182,6 @@ class Events(Struct, frozen=True, kw_only=True):
 
 
 class Counters(Struct, frozen=True, kw_only=True):
-    """What was refused since the hub started: `<kind>: <reason>` → how often."""
+    """Counts of rejections since the hub started, keyed by `<kind>: <reason>`."""
 
     counters: dict[str, Counter] = {}

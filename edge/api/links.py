@@ -1,4 +1,4 @@
-"""Links by which browsers without an operator see the fleet: on a wall, on a phone."""
+"""API types for share links, which open the dashboard without an operator key."""
 
 from typing import Annotated, Literal
 
@@ -8,40 +8,38 @@ from edge.api.nodes import At
 from edge.names import Name
 
 Shows = Literal["wall", "all"]
-"""The wall's page alone, or every page."""
+"""The pages that a link opens: only the wall display, or all."""
 
 
 LASTS_MAX = 10 * 365 * 24 * 3600.0
 
 
 class LinkWish(Struct, frozen=True, kw_only=True):
-    """A link that an operator wants."""
+    """A request to create a dashboard share link."""
 
     name: Name
     shows: Shows = "wall"
-    lasts: Annotated[
-        float, Meta(gt=0, le=LASTS_MAX, description="seconds until it ends")
-    ]
+    lasts: Annotated[float, Meta(gt=0, le=LASTS_MAX, description="lifetime in seconds")]
 
 
 class LinkMade(Struct, frozen=True, kw_only=True):
-    """A new link; nobody is told the address a second time."""
+    """A newly created share link; its URL is returned only once."""
 
     url: str
     ends_at: At
 
 
 class LinkRow(Struct, frozen=True, kw_only=True):
-    """A link that is good."""
+    """A valid dashboard share link."""
 
     name: str
     shows: Shows
-    operator: Annotated[str, Meta(description="whose it is; it ends when they leave")]
+    operator: Annotated[str, Meta(description="its owner; it is revoked with them")]
     made_at: At
     ends_at: At
 
 
 class Links(Struct, frozen=True, kw_only=True):
-    """Links that are good, by name."""
+    """All valid share links, sorted by name."""
 
     links: tuple[LinkRow, ...] = ()

@@ -1,7 +1,7 @@
-"""What the hub tells of devices, of the replicas on them, and of join tokens.
+"""API types for devices, replicas and join tokens.
 
-`edgectl` prints the first fields of a device and a replica as they are; what follows is
-for deciding.
+`edgectl` prints the leading fields of a device or replica unchanged, and uses the
+others for its own decisions.
 """
 
 from typing import Annotated
@@ -25,16 +25,16 @@ STATES = (
     "not ready",
     "ready",
 )
-"""What a device can be; docs/protocol.md says which word is used when."""
+"""Device states; docs/protocol.md defines each."""
 At = Annotated[float, Meta(description="seconds since the epoch, 0 for never")]
 
 
 class PortRow(Port, frozen=True, forbid_unknown_fields=False):
-    """A published port; ``host`` is the device's, ``container`` inside."""
+    """A published port: ``host`` on the device, ``container`` in the container."""
 
 
 class FactsRow(Facts, frozen=True, forbid_unknown_fields=False):
-    """What a device is, as it says itself."""
+    """A device's self-reported hardware and system facts."""
 
     ports: Annotated[tuple[PortRow, ...], Meta(max_length=1024)] = ()
 
@@ -51,12 +51,12 @@ class NodeRow(Struct, frozen=True, kw_only=True, gc=False):
     site: str
     labels: Annotated[
         dict[str, str],
-        Meta(description="the operator's, and `fact.` ones that follow from `facts`"),
+        Meta(description="operator labels, plus `fact.` labels derived from `facts`"),
     ]
     state: Annotated[str, Meta(extra_json_schema={"enum": STATES})]
     address: str = ""
     revisions: Annotated[
-        dict[str, Counter], Meta(description="deployment → the newest version it has")
+        dict[str, Counter], Meta(description="deployment → the newest revision it has")
     ] = {}
     last_seen: At = 0.0
     facts: FactsRow | None = None
@@ -65,42 +65,42 @@ class NodeRow(Struct, frozen=True, kw_only=True, gc=False):
     )
     approved: bool = True
     reporting: Annotated[
-        bool, Meta(description="whether its connection with the hub stands")
+        bool, Meta(description="whether it is connected to the hub")
     ] = True
     sealed: Annotated[
         tuple[str, ...], Meta(description="names of the secrets it can read")
     ] = ()
-    voucher: Annotated[str, Meta(description="the join token it came with")] = ""
+    voucher: Annotated[str, Meta(description="the join token it enrolled with")] = ""
     member: Annotated[str, Meta(description="digest of its member document")] = ""
     node_version: Annotated[
-        Counter, Meta(description="of its node document, 0 while there is none")
+        Counter, Meta(description="version of its node document, 0 for none")
     ] = 0
     held: Annotated[
-        dict[str, Counter], Meta(description="stream → version of what it holds")
+        dict[str, Counter], Meta(description="stream → stored document version")
     ] = {}
-    alarm: Annotated[str, Meta(description="what is wrong with its identity")] = ""
-    reason: Annotated[str, Meta(description="who says that it is in that state")] = ""
+    alarm: Annotated[str, Meta(description="a problem with its identity")] = ""
+    reason: Annotated[str, Meta(description="the evidence for its state")] = ""
     joined_at: Annotated[
-        At, Meta(description="when it came: the first certificate the hub still knows")
+        At, Meta(description="when it joined, by its oldest certificate on record")
     ] = 0.0
     schema: Annotated[
-        Counter, Meta(description="which schema number of orders it reads, 0: unknown")
+        Counter, Meta(description="the schema version it supports, 0 if unknown")
     ] = 0
     version: Annotated[
-        str, Meta(description="of the edge-node it runs, empty where it does not say")
+        str, Meta(description="its edge-node version, empty if not reported")
     ] = ""
-    # Later than `facts`, in which the first release's `edgectl` refuses what is new.
+    # Not in `facts`, where the first release's `edgectl` rejects unknown fields.
     device_marks: Annotated[
-        str, Meta(description="marks of the names of its other devices")
+        str, Meta(description="short hashes of its other names in /dev")
     ] = ""
     unlimited: Annotated[
-        tuple[str, ...], Meta(description="what its kernel cannot limit")
+        tuple[str, ...], Meta(description="resources that its kernel cannot limit")
     ] = ()
     trouble: Annotated[
-        str, Meta(description="why it can run no container, empty where it can")
+        str, Meta(description="why it cannot run containers; empty if it can")
     ] = ""
     firewall: Annotated[
-        str, Meta(description="which one cuts its containers off, empty for none")
+        str, Meta(description="the firewall that blocks its containers, if any")
     ] = ""
     volumes: Annotated[
         tuple[VolumeStatusRow, ...] | None,
@@ -108,11 +108,11 @@ class NodeRow(Struct, frozen=True, kw_only=True, gc=False):
     ] = None
     former_slots: Annotated[
         tuple[str, ...] | None,
-        Meta(description="replicas that ran there last and are assigned nowhere now"),
+        Meta(description="replicas that last ran there and are now unassigned"),
     ] = None
     features: Annotated[
         tuple[str, ...],
-        Meta(description="what its edge-node supports beyond its schema number"),
+        Meta(description="what its edge-node supports beyond its schema version"),
     ] = ()
 
 
@@ -124,31 +124,31 @@ class Nodes(Struct, frozen=True, kw_only=True):
 
 
 class NeighbourRow(Struct, frozen=True, kw_only=True):
-    """How one device hears another of its site."""
+    """One device's view of another device at its site."""
 
-    node: Annotated[str, Meta(description="the device that says so")]
-    peer: Annotated[str, Meta(description="the one it hears, or does not")]
+    node: Annotated[str, Meta(description="the reporting device")]
+    peer: Annotated[str, Meta(description="the observed device")]
     site: str
     state: Annotated[str, Meta(description="unknown, alive, suspect, dead or leaving")]
     path: Annotated[
         str,
-        Meta(description="`peer` or `broker` where it is reached only through those"),
+        Meta(description="`peer` or `broker` if it is reachable only indirectly"),
     ] = ""
     has_hub: Annotated[
-        bool, Meta(description="whether `peer` says that it reaches the hub")
+        bool, Meta(description="whether `peer` reports a hub connection")
     ] = False
     reason: str = ""
     at: At = 0.0
 
 
 class Neighbours(Struct, frozen=True, kw_only=True):
-    """Who hears whom, as devices reported last."""
+    """Mesh connectivity between devices, as last reported."""
 
     neighbours: tuple[NeighbourRow, ...] = ()
 
 
 class JobRow(Struct, frozen=True, kw_only=True, gc=False):
-    """A job's next run, and its last one that is over; 0 or empty for none."""
+    """A job's next run and last finished run; 0 or empty for none."""
 
     next_at: At = 0.0
     run: str = ""
@@ -157,7 +157,8 @@ class JobRow(Struct, frozen=True, kw_only=True, gc=False):
     took: Annotated[float, Meta(description="seconds of its last attempt")] = 0.0
     done_at: At = 0.0
     turn: Annotated[
-        str, Meta(description="of a step in the newest run: `waiting`, `passed over`")
+        str,
+        Meta(description="a step's state in the newest run: `waiting`, `passed over`"),
     ] = ""
 
 
@@ -167,33 +168,33 @@ class ReplicaRow(Struct, frozen=True, kw_only=True, gc=False):
     deployment: str
     workload: str
     replica: str
-    revision: Annotated[Counter, Meta(description="version of the deployment")]
-    node: Annotated[str, Meta(description="empty while it has no place")]
+    revision: Annotated[Counter, Meta(description="the deployment's revision")]
+    node: Annotated[str, Meta(description="empty while unscheduled")]
     site: str
     state: Annotated[
         str,
         Meta(
-            description="as the device says; `waiting` for what it did not report yet, "
-            "`unknown` for what it said last and is not heard any more"
+            description="as reported by the device; `waiting` before the first report, "
+            "`unknown` once the device has stopped reporting"
         ),
     ]
     healthy: bool
     address: str = ""
     since: At = 0.0
     slot: str = ""
-    term: Annotated[Counter, Meta(description="rises with each change of hands")] = 0
+    term: Annotated[Counter, Meta(description="increases with each new owner")] = 0
     restarts: Counter = 0
     reason: Annotated[
-        str, Meta(description="why it is in that state, and why nobody takes it over")
+        str, Meta(description="why it is in that state, and why it does not fail over")
     ] = ""
     device: Annotated[str, Meta(description="id of the device")] = ""
-    wanted: Annotated[Counter, Meta(description="the assigned version, 0: none")] = 0
+    wanted: Annotated[Counter, Meta(description="assigned revision, 0: none")] = 0
     scale: Annotated[
-        str, Meta(description="where load decides how many: their number and load")
+        str, Meta(description="with autoscaling: the replica count and load")
     ] = ""
     job: JobRow | None = None
     data_left_on: Annotated[
-        str, Meta(description="a device with data of this replica that it runs without")
+        str, Meta(description="a device on which this replica left its data behind")
     ] = ""
 
 
@@ -209,8 +210,8 @@ class VoucherRow(Struct, frozen=True, kw_only=True):
     id: str
     site: str
     labels: dict[str, str] = {}
-    uses: Annotated[Counter, Meta(description="how many devices may join by it")]
-    used: Annotated[Counter, Meta(description="how many did")]
+    uses: Annotated[Counter, Meta(description="how many devices may join with it")]
+    used: Annotated[Counter, Meta(description="how many have joined")]
     opens_at: At
     closes_at: At
     approve: Annotated[

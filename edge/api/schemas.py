@@ -1,6 +1,6 @@
-"""JSON schemas of our shapes, for descriptions that other programs read.
+"""Generates the JSON schemas in the OpenAPI and AsyncAPI descriptions.
 
-A description has a type wherever a schema belongs; msgspec writes the schemas down.
+A description contains a Python type wherever a schema belongs; msgspec converts it.
 """
 
 from typing import Any
@@ -11,18 +11,18 @@ Object = dict[str, Any]
 
 
 def fill(description: Object) -> tuple[Object, Object]:
-    """Return a description with schemas for types, and those they refer to, by name.
+    """Replace the types in a description with schemas; also return the named ones.
 
-    The names are the released ones: `NodeRow` is Node to those who generate clients.
+    Schema names are part of the released API: `NodeRow` is Node in generated clients.
     """
-    shapes: list[object] = []
-    msgspec.to_builtins(description, enc_hook=shapes.append)
-    made = msgspec.json.schema_components(
-        shapes, ref_template="#/components/schemas/{name}"
+    types: list[object] = []
+    msgspec.to_builtins(description, enc_hook=types.append)
+    components = msgspec.json.schema_components(
+        types, ref_template="#/components/schemas/{name}"
     )
-    text = msgspec.json.encode(made).replace(b'Row"', b'"')
-    # Other languages have no \A and \Z: there ^ and $ mean what these do in ours.
+    text = msgspec.json.encode(components).replace(b'Row"', b'"')
+    # Other languages lack \A and \Z; their ^ and $ have the same meaning.
     text = text.replace(rb'"pattern":"\\A', b'"pattern":"^').replace(rb'\\Z"', b'$"')
     schemas, named = msgspec.json.decode(text, type=tuple[list[Object], Object])
-    written = dict(zip(shapes, schemas, strict=True))
-    return msgspec.to_builtins(description, enc_hook=written.get), named
+    by_type = dict(zip(types, schemas, strict=True))
+    return msgspec.to_builtins(description, enc_hook=by_type.get), named

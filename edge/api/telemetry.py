@@ -1,4 +1,4 @@
-"""What the hub tells of what devices measured."""
+"""API types for device and workload metrics."""
 
 from typing import Annotated
 
@@ -8,45 +8,45 @@ from edge.api.nodes import STATES, At
 
 
 class Point(Struct, frozen=True, kw_only=True):
-    """What a figure was for five minutes."""
+    """The values of one metric over a five-minute window."""
 
-    at: Annotated[float, Meta(description="when they began, seconds since the epoch")]
+    at: Annotated[float, Meta(description="window start, in seconds since the epoch")]
     low: float
     last: float
     high: float
 
 
 class Telemetry(Struct, frozen=True, kw_only=True):
-    """A device's figures: the latest of each, and a day of those that were asked for.
+    """A device's metrics: the latest values, and a day's history of requested ones.
 
-    A workload's have ``<deployment>/<workload>/`` in front.
+    Keys of workload metrics are prefixed with ``<deployment>/<workload>/``.
     """
 
     node: str
-    at: Annotated[At, Meta(description="when it said something last, 0 for never")]
+    at: Annotated[At, Meta(description="time of its last metrics, 0 for never")]
     latest: dict[str, float] = {}
     series: Annotated[
         dict[str, tuple[Point, ...]],
-        Meta(description="key → its day, oldest first; silent minutes are left out"),
+        Meta(description="key → the last day's points, oldest first, with gaps"),
     ] = {}
 
 
 class FiguresRow(Struct, frozen=True, kw_only=True):
-    """The latest figures of one device, and of the workloads on it."""
+    """The latest metrics of one device and its workloads."""
 
     node: str
     site: str
     state: Annotated[str, Meta(extra_json_schema={"enum": STATES})]
-    at: Annotated[At, Meta(description="when it said something last, 0 for never")]
+    at: Annotated[At, Meta(description="time of its last metrics, 0 for never")]
     latest: dict[str, float] = {}
     speeds: Annotated[
         dict[str, float],
-        Meta(description="by how much its network's counters grow in a second"),
+        Meta(description="per-second rates of its network counters"),
     ] = {}
 
 
 class Figures(Struct, frozen=True, kw_only=True):
-    """A page of devices with their latest figures, by name."""
+    """A page of devices with their latest metrics, sorted by name."""
 
     nodes: tuple[FiguresRow, ...] = ()
     next: Annotated[str, Meta(description="`after` of the next page, or empty")] = ""
