@@ -1,10 +1,11 @@
-"""Open this to change what signed documents say: shape, payload type, stream of each.
+"""Signed documents: their types, payload types, streams and encoding.
 
-What orders something changes its shape only by a new payload type
-(``…deployment.v2+json``); unknown fields are refused, so a device never half
-understands an order. What machines tell of themselves (`TOLD`) may grow: an older
-reader takes what it knows. Reserved kinds come with the features that need them; until
-then they are refused.
+A stream is the sequence of versions of one document, such as ``deployment/web``.
+
+A document that gives instructions changes its schema only with a new payload type
+(``…deployment.v2+json``). Unknown fields are rejected, so a device never acts on a
+partly understood document. Status reports (`TOLD`) may gain fields, which older readers
+skip. Reserved kinds are rejected until the features that need them exist.
 """
 
 from edge.documents.codec import (

@@ -1,4 +1,4 @@
-"""Documents to bytes and back: one payload type and one spelling for each kind."""
+"""Encodes, parses and signs documents, with one canonical encoding for each."""
 
 import hashlib
 from collections.abc import Mapping
@@ -14,12 +14,12 @@ from edge.errors import WireError
 
 UNREADABLE = (msgspec.MsgspecError, RecursionError, UnicodeError)
 TOLD = frozenset({Report})
-"""What machines say of themselves. A newer one may say more; all else is an order, and
-an order is never half understood."""
+"""Status report types, which are decoded leniently because a newer sender may add
+fields. All other documents are instructions and must be understood completely."""
 
 
 def kind_of(shape: type[Document]) -> str:
-    """Return the word for a kind of document: ``deployment``."""
+    """Return the kind name of a document type, such as ``deployment``."""
     return str(shape.__struct_config__.tag)
 
 
@@ -29,7 +29,7 @@ def payload_type(shape: type[Document], schema: int = schemas.FIRST) -> str:
 
 
 def type_of(document: Document) -> str:
-    """Return the payload type of a document: with the lowest number that can say it."""
+    """Return a document's payload type, with the lowest sufficient schema version."""
     return payload_type(type(document), schemas.needed(document)[0])
 
 
@@ -39,52 +39,52 @@ SHAPES: Mapping[str, type[Document]] = MappingProxyType(
 
 
 def identity(part: model.Value) -> str:
-    """Return ``sha256:<hex>`` of a part's one spelling."""
-    spelling = msgspec.json.encode(part, order="deterministic")
-    return f"sha256:{hashlib.sha256(spelling).hexdigest()}"
+    """Return the ``sha256:<hex>`` digest of a part's canonical encoding."""
+    encoded = msgspec.json.encode(part, order="deterministic")
+    return f"sha256:{hashlib.sha256(encoded).hexdigest()}"
 
 
 def parse(payload_type: str, body: bytes) -> Document:
-    """Return the document in ``body``; raise `WireError` unless it is exactly regular.
+    """Parse a payload; raise `WireError` unless it is valid and canonical.
 
-    Call it only after the signature was checked.
+    Call this only after the signature has been verified.
     """
-    shape = SHAPES.get(payload_type) or _newer(payload_type)
+    shape = SHAPES.get(payload_type) or _type_for_later_schema(payload_type)
     try:
         document = msgspec.json.decode(body, type=shape)
     except UNREADABLE as error:
-        return _told(body, shape, error)
+        return _parse_leniently(body, shape, error)
     if encode(spelling.plain(document)) != body or type_of(document) != payload_type:
-        raise WireError(f"cannot read a {kind_of(shape)}: not in its regular spelling")
+        raise WireError(f"cannot read a {kind_of(shape)}: not canonically encoded")
     return document
 
 
-def _newer(payload_type: str) -> type[Document]:
-    """Return the shape of a higher schema number; raise `WireError` for an unknown."""
+def _type_for_later_schema(payload_type: str) -> type[Document]:
+    """Return the type for a schema version above 1; raise `WireError` if unknown."""
     kind, _, number = payload_type.removesuffix("+json").rpartition(".v")
     shape = SHAPES.get(f"{kind}.v{schemas.FIRST}+json")
     if shape is None or not number.isdecimal():
-        raise WireError(f"cannot read {payload_type[:80]!r}: this version has no such")
+        raise WireError(f"cannot read {payload_type[:80]!r}: unknown document type")
     if int(number[:9]) > schemas.newest():
         problem = f"cannot read a {kind_of(shape)} of schema {number[:9]}"
-        reads = f"this program reads up to {schemas.newest()}"
-        raise WireError(f"{problem}: {reads}; upgrade it")
+        supported = f"this program reads up to {schemas.newest()}"
+        raise WireError(f"{problem}: {supported}; upgrade it")
     return shape
 
 
-def _told(body: bytes, shape: type[Document], error: Exception) -> Document:
-    """Return what is known of what a newer program tells; raise `WireError` else."""
+def _parse_leniently(body: bytes, shape: type[Document], error: Exception) -> Document:
+    """Decode the known parts of a newer status report; else raise `WireError`."""
     if shape in TOLD:
         try:
             return told.read(body, shape)
         except (*UNREADABLE, LookupError) as other:
             error = other
-    said = envelope.excerpt(error)
-    raise WireError(f"cannot read a {kind_of(shape)}: {said}") from error
+    reason = envelope.excerpt(error)
+    raise WireError(f"cannot read a {kind_of(shape)}: {reason}") from error
 
 
 def encode(document: Document) -> bytes:
-    """Return the one spelling of a document's payload."""
+    """Return the canonical encoding of a document's payload."""
     return msgspec.json.encode(document, order="deterministic")
 
 
@@ -94,12 +94,12 @@ def sign(document: Document, *keys: sealing.Signer) -> bytes:
     Raises `WireError` for a document that no reader would accept.
     """
     kind = type_of(document)
-    body = encode(_regular(document))
+    body = encode(_round_trip(document))
     parse(kind, body)
     return envelope.sign(kind, body, keys)
 
 
-def _regular(document: Document) -> Document:
+def _round_trip(document: Document) -> Document:
     """Return ``document`` as a reader would see it: 1 in a float field becomes 1.0."""
     try:
         shape = type(document)

@@ -1,7 +1,7 @@
-"""The kinds of documents that hub and devices keep, in the order of judging.
+"""The kinds of stored documents, in the order in which they must be verified.
 
-What a document is judged by comes before it: whoever reads a disk, or asks for what was
-lost, follows the table. A new kind is a row here, and a rule for whoever signs it
+A kind comes after the kinds needed to verify it, so loading from disk and recovering
+lost documents follow this table. A new kind needs a row here and a rule for its signers
 (`edge.trust.operators`, `edge.trust.devices`).
 """
 
@@ -39,22 +39,22 @@ from edge.documents.voices import (
 
 ALL = 0
 RESERVED = ("config", "claim", "grant")
-"""Kinds that come with the features that need them, and are refused until then."""
+"""Kinds reserved for future features; they are rejected until then."""
 
 
 class KeptKind(Struct, frozen=True, kw_only=True):
-    """The documents whose streams begin with one word."""
+    """The storage rules for documents whose streams share a prefix."""
 
     shapes: tuple[type[Document], ...]
     versions: int = 1
-    """So many of a stream stay in the hub's database, or `ALL`."""
+    """How many versions per stream the hub's database keeps, or `KEEP_ALL`."""
     is_vital: bool = False
-    """Whether a device keeps its own twice: without it nobody knows who it is."""
+    """Whether a device stores a second copy of its own, as part of its identity."""
 
 
 KINDS: Mapping[str, KeptKind] = MappingProxyType(
     {
-        # The chain everything else is judged by, from its beginning.
+        # The whole chain of trust, against which everything else is verified.
         "trust": KeptKind(shapes=(Trust,), versions=ALL, is_vital=True),
         "revocation": KeptKind(shapes=(Revocation,)),
         "voucher": KeptKind(shapes=(Voucher,), versions=ALL, is_vital=True),
@@ -63,9 +63,9 @@ KINDS: Mapping[str, KeptKind] = MappingProxyType(
         "voters": KeptKind(shapes=(Voters,)),
         "maintenance": KeptKind(shapes=(Maintenance,)),
         "site": KeptKind(shapes=(SiteSettings,)),
-        # Enough to look back and to undo.
+        # Enough for history and rollback.
         "deployment": KeptKind(shapes=(Deployment, Tombstone), versions=10),
-        # What an operator aborted stays aborted, whatever was said after it.
+        # An aborted rollout stays aborted, whatever commands follow.
         "control": KeptKind(shapes=(Control,), versions=10),
         "secret": KeptKind(shapes=(Secret,)),
         "assignment": KeptKind(shapes=(Assignment,)),
@@ -74,9 +74,9 @@ KINDS: Mapping[str, KeptKind] = MappingProxyType(
         "integration": KeptKind(shapes=(Integration,)),
     }
 )
-"""By the first word of their streams."""
+"""Keyed by the first segment of the stream name."""
 KEPT = tuple(shape for kind in KINDS.values() for shape in kind.shapes)
-"""Shapes of all of them: what a device takes from outside. It writes the others."""
+"""The stored document types, which a device accepts from outside."""
 SIGNED: tuple[type[Document], ...] = (
     *KEPT,
     Report,
@@ -85,21 +85,21 @@ SIGNED: tuple[type[Document], ...] = (
     SecretValue,
     Command,
 )
-"""Shapes of all documents."""
+"""All document types."""
 _RANKS = {word: rank for rank, word in enumerate(KINDS)}
 
 
 def rank(stream: str) -> int:
-    """Return the place of a stream's kind in the order of judging."""
+    """Return the position of a stream's kind in the verification order."""
     return _RANKS[stream.partition("/")[0]]
 
 
 def in_order(streams: Iterable[str]) -> list[str]:
-    """Return streams so that each can be judged in its turn."""
+    """Sort streams so that each follows the streams needed to verify it."""
     return sorted(streams, key=lambda each: (rank(each), each))
 
 
 def versions(stream: str) -> int:
-    """Return how many versions of a stream the hub keeps, `ALL` or a number."""
+    """Return how many versions of a stream the hub keeps, or `KEEP_ALL`."""
     kind = KINDS.get(stream.partition("/")[0])
     return kind.versions if kind else 1

@@ -1,4 +1,4 @@
-"""What operators sign: what may run, who may join, what is secret, who is out."""
+"""Documents that operators sign: deployments, enrolment, secrets and revocations."""
 
 from typing import Annotated, Literal
 
@@ -20,11 +20,11 @@ from edge.names import Counter, Digest, KeyText, Labels, Name, Seconds, Short
 from edge.rollout.shapes import Rollout
 
 COMMAND_MAX = 16 * 1024
-"""Characters of what a command is about; more goes through its stream."""
+"""Maximum characters in a command's body; larger data uses the call's stream."""
 
 
 class Deployment(Document, frozen=True, tag="deployment"):
-    """A manifest resolved, numbered and signed: what may run, and its limits."""
+    """One signed revision of a deployment, resolved from its manifest."""
 
     name: Name
     version: Counter
@@ -33,13 +33,13 @@ class Deployment(Document, frozen=True, tag="deployment"):
     parent: Parent = ""
     scope: Short = ""
     rollout: Rollout | None = None
-    """How it may replace the version before; None: everywhere at once, unwatched."""
+    """How it replaces the previous revision; None: everywhere at once, unmonitored."""
     fallback: Counter = 0
-    """The version to go back to, 0 for none."""
+    """The revision to roll back to; 0 for none."""
     set: Annotated[Short, Since(7)] = ""
-    """The folder of manifests that it belongs to, as that calls itself."""
+    """The name of the manifest folder (`edgectl apply`) that it belongs to."""
     together: Annotated[bool, Since(8)] = False
-    """Whether all its workloads are on one device, and go from it as one."""
+    """Whether all its workloads are placed on one device and move together."""
 
     @property
     def stream(self) -> str:
@@ -48,7 +48,7 @@ class Deployment(Document, frozen=True, tag="deployment"):
 
 
 class Tombstone(Document, frozen=True, tag="tombstone"):
-    """The end of a deployment; a later version may begin it again."""
+    """The deletion of a deployment; a later revision may recreate it."""
 
     name: Name
     version: Counter
@@ -58,37 +58,39 @@ class Tombstone(Document, frozen=True, tag="tombstone"):
 
     @property
     def stream(self) -> str:
-        """Return the stream of the deployment it ends."""
+        """Return the stream of the deleted deployment."""
         return f"deployment/{self.name}"
 
 
 class Control(Document, frozen=True, tag="control"):
-    """The operator's word on a rollout under way; only the newest of a stream counts.
+    """An operator's command for a running rollout; only the newest one applies.
 
     ``promote`` takes the next step without waiting: the next wave, or the switch of a
-    blue-green rollout. ``abort`` goes back to the fallback everywhere.
+    blue-green rollout. ``abort`` rolls back to the fallback revision everywhere.
     """
 
     name: Name
     version: Counter
-    """Of this word in its own stream."""
+    """The version of this command in its own stream."""
     target: Counter
-    """The version of the deployment it is about; on another one it has no effect."""
+    """The deployment revision it applies to; it has no effect on any other."""
     action: Literal["pause", "resume", "promote", "abort"]
     issued_at: Seconds
     wave: Counter = 0
-    """Counted from 0: waves up to this one are open without proof. A promote names one,
-    and the words after it carry it on, or who was away would be left behind."""
+    """Waves up to this one, counted from 0, are open without health proofs.
+
+    A promote sets it and later commands repeat it, so that offline devices catch up.
+    """
     scope: Short = ""
 
     @property
     def stream(self) -> str:
-        """Return the stream of the operator's words on one deployment."""
+        """Return the stream of rollout commands for this deployment."""
         return f"control/{self.name}"
 
 
 class Voucher(Document, frozen=True, tag="voucher"):
-    """Lets the holder of a join key add devices, so many, in a window of time."""
+    """An enrolment voucher: lets a join key add some devices within a time window."""
 
     id: Id
     key: KeyText
@@ -101,9 +103,9 @@ class Voucher(Document, frozen=True, tag="voucher"):
     approve: bool = False
     """Whether its devices run nothing before an operator signs their node document."""
     scope: Short = ""
-    """Whose devices they are: approving them in bulk goes no further."""
+    """The scope of its devices, which also limits approving them in bulk."""
     replaces: Annotated[Short, Since(3)] = ""
-    """Name of a revoked device that the one it lets in takes; "" for none."""
+    """The name of a revoked device that the new device takes over, or ""."""
 
     @property
     def stream(self) -> str:
@@ -117,7 +119,7 @@ class Voucher(Document, frozen=True, tag="voucher"):
 
 
 class Node(Document, frozen=True, tag="node"):
-    """What the operator says of a device: approved, its labels, its scheduling."""
+    """An operator's approval of a device, with its labels and scheduling state."""
 
     name: Name
     device: Id
@@ -129,7 +131,7 @@ class Node(Document, frozen=True, tag="node"):
     labels: Labels = {}
     scheduling: Scheduling = "active"
     scope: Short = ""
-    """Whose approval it is: secrets of other scopes are not sealed to the device."""
+    """The approver's scope: secrets of other scopes are not sealed to the device."""
 
     @property
     def stream(self) -> str:
@@ -138,10 +140,10 @@ class Node(Document, frozen=True, tag="node"):
 
 
 class Voters(Document, frozen=True, tag="voters"):
-    """Whose grants make the lease of a ``strict`` replica at one site.
+    """The devices of a site that vote on the leases of ``strict`` replicas.
 
-    A majority of them must agree. A next version adds or removes one voter at most, so
-    that majorities of neighbouring versions overlap.
+    A majority must agree. Each version adds or removes at most one voter, so that the
+    majorities of consecutive versions overlap.
     """
 
     site: Name
@@ -157,12 +159,12 @@ class Voters(Document, frozen=True, tag="voters"):
 
 
 class Maintenance(Document, frozen=True, tag="maintenance"):
-    """Somebody works at a site: the hub begins no alert there until it is over."""
+    """A maintenance window, during which the hub raises no new alerts for a site."""
 
     site: Name
     version: Counter
     until: Annotated[Seconds, Since(5)]
-    """When it ends by itself; one that lies behind ends it now."""
+    """When the window ends; a time in the past ends it immediately."""
     issued_at: Seconds
     scope: Short = ""
 
@@ -173,13 +175,13 @@ class Maintenance(Document, frozen=True, tag="maintenance"):
 
 
 class SiteSettings(Document, frozen=True, tag="site"):
-    """What the devices of a site do for the network that they are on."""
+    """Settings for the services that a site's devices offer to their LAN."""
 
     site: Annotated[Name, Since(6)]
     version: Counter
     issued_at: Seconds
     dns: bool = False
-    """Whether they answer DNS there, for the ports that the whole site has."""
+    """Whether the devices serve DNS on the LAN for ports published site-wide."""
     scope: Short = ""
 
     @property
@@ -189,7 +191,7 @@ class SiteSettings(Document, frozen=True, tag="site"):
 
 
 class Secret(Document, frozen=True, tag="secret"):
-    """A value sealed to one recipient; the box holds a signed `SecretValue`."""
+    """A secret encrypted for one recipient; ``box`` holds a signed `SecretValue`."""
 
     name: SecretName
     """``deployment/short-name``."""
@@ -208,7 +210,7 @@ class Secret(Document, frozen=True, tag="secret"):
 
 
 class SecretValue(Document, frozen=True, tag="secret-value"):
-    """What is inside the box: signed too, so that re-wrapping it is found out."""
+    """The plaintext of a `Secret`; also signed, so that re-wrapping is detected."""
 
     name: SecretName
     version: Counter
@@ -218,7 +220,7 @@ class SecretValue(Document, frozen=True, tag="secret-value"):
 
 
 class Revocation(Document, frozen=True, tag="revocation"):
-    """Who is no longer trusted; each version holds all of the one before."""
+    """The list of revoked devices and vouchers; each version includes the last."""
 
     version: Counter
     issued_at: Seconds
@@ -232,7 +234,7 @@ class Revocation(Document, frozen=True, tag="revocation"):
 
 
 class Integration(Document, frozen=True, tag="integration"):
-    """Another program reads the fleet; nothing that it says changes anything."""
+    """Enables a read-only integration, such as Prometheus or Home Assistant."""
 
     name: Annotated[Name, Since(5)]
     kind: Literal["prometheus", "home-assistant"]
@@ -240,7 +242,8 @@ class Integration(Document, frozen=True, tag="integration"):
     issued_at: Seconds
     is_on: bool = True
     token: Digest | Literal[""] = ""
-    """Digest of what the program shows when it asks the hub, "" where it need not."""
+    """Digest of the token that the integration sends to the hub; "" if it needs none.
+    """
 
     @property
     def stream(self) -> str:
@@ -249,27 +252,28 @@ class Integration(Document, frozen=True, tag="integration"):
 
 
 class Session(Document, frozen=True, tag="session"):
-    """An operator answers the hub's challenge; good for reading, for one hub."""
+    """An operator's response to a login challenge; grants read access to one hub."""
 
     nonce: Short
     hub: KeyText
-    """The hub's public key, so that one hub cannot pass it on to another."""
+    """The hub's public key, so that one hub cannot replay it to another."""
 
 
 class Command(Document, frozen=True, tag="command"):
-    """An operator has one device do one thing now; sealed on its way, kept by nobody.
+    """An operator's signed remote call to one device; encrypted, and never stored.
 
-    It quotes the key that the device made for this call, so it counts once and for
-    minutes only (`edge.remote`).
+    It includes the key that the device generated for this call, so it is valid only
+    once and only for minutes (`edge.remote`).
     """
 
     device: Id
     nonce: KeyText
-    """The device's fresh key, as it gave it out."""
+    """The device's ephemeral public key for this call."""
     key: KeyText
-    """The operator's fresh key: what follows is sealed between the two."""
+    """The operator's ephemeral public key; the two keys encrypt the rest of the call.
+    """
     call: Annotated[Short, Since(5)]
-    """What to do: a name of the device's table (`node.remote.handlers`)."""
+    """The operation: a name in the device's table (`node.remote.handlers`)."""
     issued_at: Seconds
     body: Annotated[str, Meta(max_length=COMMAND_MAX)] = ""
-    """What the call is about, as JSON."""
+    """The call's arguments, as JSON."""

@@ -1,4 +1,4 @@
-"""What root signs: who may sign what."""
+"""The trust document, in which the root key authorises operators and hubs."""
 
 from typing import Annotated
 
@@ -17,19 +17,19 @@ class KeySet(model.Value, frozen=True):
 
 
 class Scope(model.Value, frozen=True):
-    """What an operator may touch; the empty scope is everything."""
+    """The sites and labels that an operator is limited to; empty means unlimited."""
 
     name: Short = ""
     sites: Annotated[tuple[Name, ...], Meta(max_length=256)] = ()
     labels: Labels = {}
     host: bool = False
-    """Whether what it deploys may reach the device itself: its folders, hardware,
-    network and kernel (`edge.trust.host`). The empty scope may. It came later, yet has
-    no `Since`: trust was signed with it as schema 1."""
+    """Whether its workloads may access the host: folders, hardware, network and kernel
+    (`edge.trust.host`). The empty scope may. This field was added later but has no
+    `Since`, because trust documents were signed with it as schema 1."""
 
 
 class Operator(model.Value, frozen=True):
-    """A person who may say what runs: signing key, sealing key, scope, expiry."""
+    """A person authorised to deploy: signing key, sealing key, scope and expiry."""
 
     name: Short
     key: KeyText
@@ -39,7 +39,7 @@ class Operator(model.Value, frozen=True):
 
 
 class HubSite(model.Value, frozen=True):
-    """A hub: its signing key, and where it and its broker are found."""
+    """A trusted hub: its signing key, its URL and its broker's URL."""
 
     key: KeyText
     url: Text
@@ -47,7 +47,7 @@ class HubSite(model.Value, frozen=True):
 
 
 class Trust(Document, frozen=True, tag="trust"):
-    """Who may sign what; root signs it, and version N+1 carries N's keys too."""
+    """The fleet's authorised keys; version N+1 is also signed by N's root keys."""
 
     version: Counter
     issued_at: Seconds
@@ -57,10 +57,10 @@ class Trust(Document, frozen=True, tag="trust"):
     hubs: Annotated[tuple[HubSite, ...], Meta(max_length=16)] = ()
     hub_threshold: Threshold = 1
     generation: Counter = 1
-    """Raised by root when a hub is restored; older hub documents then count nothing."""
+    """Raised by root when a hub is restored, which invalidates older hub documents."""
     ca: Annotated[str, Meta(max_length=PEM_MAX)] = ""
-    """PEM of the certificate authority for TLS; behind it may be the hub's keys, sealed
-    to root (`edge.trust.hubkeys`)."""
+    """The TLS CA certificate in PEM, optionally followed by the hub's keys, sealed to
+    root (`edge.trust.hubkeys`)."""
 
     @property
     def stream(self) -> str:

@@ -1,10 +1,10 @@
-"""Which schema number a document needs: always the lowest that can say it.
+"""Schema versioning: each document uses the lowest version that can express it.
 
-What the first release could not say is marked with `Since` where it stands: a new
-field, a new value of an old one, or a longer list. An order that uses it is signed as
-``…deployment.v2+json``; all others stay readable for every release. A device says which
-number it reads, and is given nothing above it. A hub publishes which number it reads,
-and a device leaves out of its report what is above that.
+Anything that the first release lacked is marked with `Since`: a new field, a new value
+of an old field, or a longer list. A document that uses it is signed as
+``…deployment.v2+json``; all others stay readable by every release. A device reports the
+version it supports and is sent nothing newer. A hub publishes the version it supports,
+and devices omit anything newer from their reports.
 """
 
 from collections.abc import Iterable, Iterator, Sequence
@@ -29,16 +29,16 @@ from edge.model import Since
 Part = TypeVar("Part", bound=msgspec.Struct)
 
 FIRST = 1
-"""What every release reads."""
+"""The schema version that every release supports."""
 PROGRAM = "edge-node/"
 FEATURE = "feature/"
 RELEASES = 16
-"""How many a fleet may run at once before their words are read for each device."""
+"""With more releases than this in a fleet, each device's report is parsed again."""
 Shapes = frozenset[type[msgspec.Struct]]
 
 
 class Feature(Struct, frozen=True, cache_hash=True):
-    """A field that older programs do not know, in the shape that has it."""
+    """A field, or a use of a field, that older releases do not support."""
 
     shape: type[msgspec.Struct]
     field: str
@@ -46,80 +46,80 @@ class Feature(Struct, frozen=True, cache_hash=True):
     length: int = 0
     text: str = ""
     called: str = ""
-    """These four are as in its `Since`."""
+    """The last four fields are copied from the `Since` marker."""
 
     @property
     def name(self) -> str:
-        """Return what people know it by: the field, with its value if that is new."""
-        one = self.values[0] if len(self.values) == 1 else None
-        return f'{self.field} = "{one}"' if one else self.called or self.field
+        """Return the field name for messages, with its value if only that is new."""
+        value = self.values[0] if len(self.values) == 1 else None
+        return f'{self.field} = "{value}"' if value else self.called or self.field
 
     def is_used(self, part: object) -> bool:
-        """Return whether a part says something that needs it."""
+        """Return whether a document part uses this feature."""
         if not isinstance(part, self.shape):
             return False
-        said = getattr(part, self.field)
+        value = getattr(part, self.field)
         if self.length:
-            return len(said) > self.length
+            return len(value) > self.length
         if self.text:
-            said = said.values() if isinstance(said, dict) else said
-            words = (said,) if isinstance(said, str) else said
-            return any(self.text in word for word in words)
+            value = value.values() if isinstance(value, dict) else value
+            texts = (value,) if isinstance(value, str) else value
+            return any(self.text in word for word in texts)
         if self.values:
-            return said in self.values
-        return bool(said != _default(self.shape, self.field))
+            return value in self.values
+        return bool(value != _default(self.shape, self.field))
 
 
-def _named(kind: object) -> Iterator[type[msgspec.Struct]]:
+def _structs_in(kind: object) -> Iterator[type[msgspec.Struct]]:
     """Yield the structs that an annotation names."""
     if isinstance(kind, type) and issubclass(kind, msgspec.Struct):
         yield kind
-    for each in get_args(kind):
-        yield from _named(each)
+    for argument in get_args(kind):
+        yield from _structs_in(argument)
 
 
-def _marked(shapes: Iterable[type[msgspec.Struct]]) -> dict[Feature, int]:
-    """Return what has a `Since` in these shapes, and in those inside of them.
+def _find_features(shapes: Iterable[type[msgspec.Struct]]) -> dict[Feature, int]:
+    """Find the `Since` markers in these types and the types nested in them.
 
-    Annotations are read as they were written: to have msgspec work them out for every
-    shape would slow down each start.
+    Annotations are read directly, because having msgspec resolve them for every type
+    would slow down each start.
     """
-    found, known = {}, list(shapes)
-    for shape in known:  # grows on the way
+    features, known = {}, list(shapes)
+    for shape in known:  # grows during the loop
         for name, kind in shape.__annotations__.items():
-            known += [each for each in _named(kind) if each not in known]
+            known += [each for each in _structs_in(kind) if each not in known]
             for mark in getattr(kind, "__metadata__", ()):
                 if isinstance(mark, Since):
                     number, *rest = structs.astuple(mark)
-                    found[Feature(shape, name, *rest)] = number
-    return found
+                    features[Feature(shape, name, *rest)] = number
+    return features
 
 
 LARGE_SITES = Feature(Plan, "members", length=PLAN_MEMBERS_FIRST)
 NUMBERED = Feature(SiteMember, "number")
 SITE_SLOTS = Feature(PlanSlot, "slot", text="~")
-SINCE = _marked(kinds.SIGNED)
-"""Feature → the schema number that has it."""
+SINCE = _find_features(kinds.SIGNED)
+"""Feature → the schema version that introduced it."""
 
 
 def newest() -> int:
-    """Return the highest schema number that this program reads."""
+    """Return the highest schema version that this release supports."""
     return max(SINCE.values(), default=FIRST)
 
 
 def numbers() -> range:
-    """Return every schema number that this program reads, lowest first."""
+    """Return all schema versions that this release supports, lowest first."""
     return range(FIRST, newest() + 1)
 
 
 def needed(part: msgspec.Struct) -> tuple[int, str]:
-    """Return the schema number that a document or part needs, and the field's name."""
+    """Return the schema version that a part needs, and the field that needs it."""
     used = _used((part,), _searches(tuple(SINCE)))
     return max(((SINCE[each], each.name) for each in used), default=(FIRST, ""))
 
 
 def plan_members(numbers: Iterable[int]) -> int:
-    """Return how many devices a plan can name for devices that read these numbers."""
+    """Return how many devices a site plan may list, given their schema versions."""
     are_new = all(number >= SINCE[LARGE_SITES] for number in numbers)
     return PLAN_MEMBERS_MAX if are_new else PLAN_MEMBERS_FIRST
 
@@ -127,112 +127,116 @@ def plan_members(numbers: Iterable[int]) -> int:
 def said(
     number: int, release: str = "", features: Iterable[str] = ()
 ) -> tuple[str, ...]:
-    """Return how a report says what its device reads, and by which edge-node.
+    """Encode a device's schema version, release and features for `Report.schemas`.
 
-    The first release listed payload types here, and no hub ever minded other words. A
-    field for it would keep reports from older devices, which need them as evidence.
+    The first release listed payload types in that field, and every hub ignores other
+    entries. A new field would hide reports from older devices, which need them as
+    evidence.
     """
     numbers = (str(number),) if number > FIRST else ()
     program = (f"{PROGRAM}{release}",) if release else ()
     return (*numbers, *program, *(FEATURE + each for each in features))
 
 
-def features(words: Iterable[str]) -> tuple[str, ...]:
-    """Return what a device reports it can do that has no schema number."""
-    return tuple(e.removeprefix(FEATURE) for e in words if e.startswith(FEATURE))
+def features(entries: Iterable[str]) -> tuple[str, ...]:
+    """Return the features in `Report.schemas` that have no schema version."""
+    return tuple(e.removeprefix(FEATURE) for e in entries if e.startswith(FEATURE))
 
 
-def read(words: Iterable[str]) -> int:
-    """Return which schema number a device reads, by its report."""
-    return _read(tuple(words))
-
-
-@lru_cache(maxsize=RELEASES)
-def _read(words: tuple[str, ...]) -> int:
-    return max((int(word) for word in words if word.isdecimal()), default=FIRST)
-
-
-def release(words: Iterable[str]) -> str:
-    """Return which edge-node a device runs, by its report; "" where it does not say."""
-    return _release(tuple(words))
+def read(entries: Iterable[str]) -> int:
+    """Return the schema version that a device supports, from `Report.schemas`."""
+    return _parse_schema(tuple(entries))
 
 
 @lru_cache(maxsize=RELEASES)
-def _release(words: tuple[str, ...]) -> str:
-    found = (word.removeprefix(PROGRAM) for word in words if word.startswith(PROGRAM))
-    return next(found, "")
+def _parse_schema(entries: tuple[str, ...]) -> int:
+    return max((int(word) for word in entries if word.isdecimal()), default=FIRST)
+
+
+def release(entries: Iterable[str]) -> str:
+    """Return a device's edge-node version from `Report.schemas`, or ""."""
+    return _parse_release(tuple(entries))
+
+
+@lru_cache(maxsize=RELEASES)
+def _parse_release(words: tuple[str, ...]) -> str:
+    releases = (
+        word.removeprefix(PROGRAM) for word in words if word.startswith(PROGRAM)
+    )
+    return next(releases, "")
 
 
 class Notice(msgspec.Struct, frozen=True, kw_only=True):
-    """What a hub says of itself, so that devices report in a way that it reads."""
+    """The schema versions that a hub announces, so that devices report in them."""
 
     schema: int
-    """What it and all devices read."""
+    """The version that the hub and all devices support."""
     hub: int = 0
-    """What it reads itself; 0 from hubs that do not say."""
+    """The version that the hub itself supports; 0 from older hubs."""
 
 
 def notice(number: int) -> bytes:
-    """Return what a hub publishes for its devices: the number in which they report."""
+    """Encode the hub's announcement of the schema version that reports must use."""
     return msgspec.json.encode(Notice(schema=number, hub=newest()))
 
 
 def noticed(payload: bytes) -> Notice:
-    """Return which schema numbers are read, by a hub's notice."""
+    """Decode a hub's schema announcement; assume version 1 if it is unreadable."""
     try:
-        found = msgspec.json.decode(payload, type=Notice)
+        announced = msgspec.json.decode(payload, type=Notice)
     except (msgspec.MsgspecError, UnicodeError, RecursionError):
         return Notice(schema=FIRST, hub=FIRST)
-    number = max(FIRST, found.schema)
-    return Notice(schema=number, hub=max(number, found.hub))
+    number = max(FIRST, announced.schema)
+    return Notice(schema=number, hub=max(number, announced.hub))
 
 
-def told(report: Report, read: Notice) -> Report:
-    """Return a report as others read it, with every replica that the hub can read.
+def told(report: Report, supported: Notice) -> Report:
+    """Downgrade a report for all readers, or only for the hub if that drops replicas.
 
-    What is left out of a report of replicas runs nowhere, for all that the hub knows.
+    The hub would assume that a replica missing from the report is not running.
     """
-    found = lowered(report, read.schema)
-    is_whole = len(found.replicas) == len(report.replicas)
-    return found if is_whole else lowered(report, read.hub)
+    downgraded = lowered(report, supported.schema)
+    is_whole = len(downgraded.replicas) == len(report.replicas)
+    return downgraded if is_whole else lowered(report, supported.hub)
 
 
 def lowered(document: Part, number: int) -> Part:
-    """Return a document without what needs a higher number, so that the rest is read.
+    """Remove the parts of a document that need a higher schema version.
 
-    Only for what machines tell: an order without a part of it is another order.
+    Use this only for status reports: removing part of an instruction changes its
+    meaning.
     """
     newer = [feature for feature, since in SINCE.items() if since > number]
-    return cast("Part", _lowered(document, newer)) if newer else document
+    return cast("Part", _without_features(document, newer)) if newer else document
 
 
-def _lowered(part: object, newer: Sequence[Feature]) -> object:
-    """Return a part without new features; NODEFAULT if nothing is left to say.
+def _without_features(part: object, newer: Sequence[Feature]) -> object:
+    """Return a part without newer features, or NODEFAULT if it must be dropped.
 
-    Such a part has a new value in a field that it cannot be without.
+    A part is dropped if a required field has a newer value.
     """
     if isinstance(part, tuple):
-        found = (_lowered(each, newer) for each in part)
-        return tuple(each for each in found if each is not NODEFAULT)
+        items = (_without_features(each, newer) for each in part)
+        return tuple(each for each in items if each is not NODEFAULT)
     if not isinstance(part, msgspec.Struct):
         return part
     defaults = _defaults(type(part))
-    said = {name: _lowered(getattr(part, name), newer) for name in defaults}
-    said |= {each.field: NODEFAULT for each in newer if each.is_used(part)}
+    values = {name: _without_features(getattr(part, name), newer) for name in defaults}
+    values |= {each.field: NODEFAULT for each in newer if each.is_used(part)}
     for name, default in defaults.items():
-        said[name] = default if said[name] is NODEFAULT else said[name]
-    is_whole = all(value is not NODEFAULT for value in said.values())
-    return structs.replace(part, **said) if is_whole else NODEFAULT
+        values[name] = default if values[name] is NODEFAULT else values[name]
+    is_whole = all(value is not NODEFAULT for value in values.values())
+    return structs.replace(part, **values) if is_whole else NODEFAULT
 
 
 @cache
 def _default(shape: type[msgspec.Struct], name: str) -> object:
-    """Return one default, only ever compared: placement asks for each device."""
+    """Return a field's shared default; cached, as placement asks for each device."""
     return _defaults(shape)[name]
 
 
 def _defaults(shape: type[msgspec.Struct]) -> dict[str, object]:
-    """Return what each field says where nothing is said, NODEFAULT where it must be."""
+    """Return each field's default, or NODEFAULT for a required field."""
     return {
         each.name: each.default
         if each.default_factory is NODEFAULT
@@ -245,9 +249,9 @@ _Search = tuple[tuple[tuple[Feature, object], ...], tuple[str, ...]]
 
 
 class _Searches(dict[type, _Search]):
-    """Shape → its features with their defaults, and its fields with features inside.
+    """Type → its features with their defaults, and the fields that contain features.
 
-    Looking into every field of a report takes longer than checking its signature.
+    Searching every field of a report would take longer than verifying its signature.
     """
 
     def __init__(self, features: tuple[Feature, ...]) -> None:
@@ -258,7 +262,7 @@ class _Searches(dict[type, _Search]):
         inner = tuple(
             field.name
             for field in (fields(shape) if issubclass(shape, msgspec.Struct) else ())
-            if any(shapes & _held_by(each) for each in _named(field.type))
+            if any(shapes & _nested_types(each) for each in _structs_in(field.type))
         )
         own = (each for each in self._features if each.shape is shape)
         self[shape] = tuple((e, _default(e.shape, e.field)) for e in own), inner
@@ -285,10 +289,10 @@ def _used(parts: tuple[object, ...], searches: _Searches) -> Iterator[Feature]:
 
 
 @cache
-def _held_by(shape: type[msgspec.Struct]) -> Shapes:
-    """Return the shapes that can be inside of one, itself included."""
-    found: set[type[msgspec.Struct]] = {shape}
+def _nested_types(shape: type[msgspec.Struct]) -> Shapes:
+    """Return the types that can be nested in a type, including itself."""
+    types: set[type[msgspec.Struct]] = {shape}
     for field in fields(shape):
-        for each in _named(field.type):
-            found |= _held_by(each)
-    return frozenset(found)
+        for nested in _structs_in(field.type):
+            types |= _nested_types(nested)
+    return frozenset(types)

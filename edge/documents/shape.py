@@ -1,4 +1,4 @@
-"""What all documents have in common, and how their parts are spelled."""
+"""The base class of all documents, and the field types that they share."""
 
 from functools import cache
 from typing import Annotated, Literal
@@ -18,33 +18,35 @@ SecretName = Annotated[
     str, Meta(pattern=r"\A[a-z0-9-]{1,63}/[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?\Z")
 ]
 Parent = Annotated[str, Meta(pattern=r"\A(sha256:[0-9a-f]{64})?\Z")]
-Box = Annotated[str, Meta(max_length=160 * 1024)]  # a 64 KiB secret, in base64 thrice
+Box = Annotated[
+    str, Meta(max_length=160 * 1024)
+]  # a 64 KiB secret, base64-encoded three times
 Ids = Annotated[tuple[Id, ...], Meta(max_length=10_000)]
 Threshold = Annotated[int, Meta(ge=1, le=envelope.SIGNATURES_MAX // 2)]
-"""Half of what an envelope holds: new root keys sign beside as many old ones."""
+"""Half of an envelope's signatures: in a rotation, old and new root keys both sign."""
 Subject = Annotated[
     str, Meta(pattern=r"\A(view\.)?[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?\Z")
 ]
 
 fields = cache(structs.fields)
-"""Takes a shape; returns its fields, which msgspec makes out anew each time."""
+"""A cached `msgspec.structs.fields`, which otherwise recomputes them on each call."""
 
 
 class Document(model.Value, frozen=True):
-    """What every signed document carries: the fleet it belongs to."""
+    """Base class of signed documents; each names the fleet that it belongs to."""
 
     fleet: Name
 
     @property
     def stream(self) -> str:
-        """Return the name of the counter this document belongs to, "" for none."""
+        """Return the name of this document's version sequence, or "" for none."""
         return ""
 
     @property
     def counter(self) -> tuple[int, ...]:
-        """Return the document's place in its stream; larger is newer.
+        """Return the document's position in its stream; larger is newer.
 
-        The version, where people number it; machines' documents say their own.
+        It defaults to ``version``; documents signed by machines override it.
         """
         version: int | None = getattr(self, "version", None)
         return (version,) if self.stream and version is not None else ()

@@ -1,7 +1,7 @@
-"""Reads what a newer program tells: what is known counts, the rest is passed over.
+"""Lenient decoding of status reports from newer releases: unknown parts are skipped.
 
-Only for what machines say of themselves. What orders something is never half
-understood: there an unknown field refuses the whole document (`edge.documents.codec`).
+This is only for status reports. In any other document an unknown field causes the whole
+document to be rejected (`edge.documents.codec`).
 """
 
 from collections.abc import Iterator
@@ -13,40 +13,40 @@ from msgspec import inspect
 
 Shape = TypeVar("Shape", bound=msgspec.Struct)
 UNKNOWN = "unknown"
-"""What a value of a newer program is read as, where a shape has a word for it."""
+"""Replaces an unknown enum value, in the enums that have this member."""
 
 
 def read(body: bytes, shape: type[Shape]) -> Shape:
-    """Return what is known of ``body``; raise what msgspec raises for the rest.
+    """Decode the known parts of ``body``; other problems raise msgspec's errors.
 
-    Raises `LookupError` for a word that is not known, where nothing can be left out.
+    Raises `LookupError` for an unknown enum value that cannot be skipped.
     """
-    said = msgspec.json.decode(body)
-    return msgspec.convert(_known(said, inspect.type_info(shape)), shape)
+    data = msgspec.json.decode(body)
+    return msgspec.convert(_known_parts(data, inspect.type_info(shape)), shape)
 
 
-def _known(said: Any, kind: inspect.Type) -> Any:  # noqa: ANN401 - any JSON value
+def _known_parts(data: Any, kind: inspect.Type) -> Any:  # noqa: ANN401 - any JSON value
     match kind:
-        case inspect.StructType() if isinstance(said, dict):
+        case inspect.StructType() if isinstance(data, dict):
             known = {each.encode_name: each.type for each in kind.fields}
             return {
-                name: _known(value, known[name]) if name in known else value
-                for name, value in said.items()
+                name: _known_parts(value, known[name]) if name in known else value
+                for name, value in data.items()
                 if name in known or name == kind.tag_field
             }
-        case inspect.VarTupleType() if isinstance(said, list):
-            return list(_readable(said, kind.item_type))
-        case inspect.UnionType():  # of ours only "this or nothing"
-            return _known(said, kind.types[0]) if said is not None else None
-        case inspect.LiteralType() if said not in kind.values:
+        case inspect.VarTupleType() if isinstance(data, list):
+            return list(_known_items(data, kind.item_type))
+        case inspect.UnionType():  # our only unions are ``X | None``
+            return _known_parts(data, kind.types[0]) if data is not None else None
+        case inspect.LiteralType() if data not in kind.values:
             if UNKNOWN not in kind.values:
-                raise LookupError(said)
+                raise LookupError(data)
             return UNKNOWN
-    return said
+    return data
 
 
-def _readable(parts: list[Any], kind: inspect.Type) -> Iterator[Any]:
-    """Yield the parts without those that this program has no word for."""
-    for each in parts:
+def _known_items(parts: list[Any], kind: inspect.Type) -> Iterator[Any]:
+    """Yield the list items that have no unknown enum value."""
+    for part in parts:
         with suppress(LookupError):
-            yield _known(each, kind)
+            yield _known_parts(part, kind)

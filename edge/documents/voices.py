@@ -1,4 +1,4 @@
-"""What devices and the hub sign: who they are, how things are, where work goes."""
+"""Documents that devices and the hub sign: identities, reports and assignments."""
 
 from typing import Annotated
 
@@ -19,14 +19,14 @@ from edge.names import (
 )
 
 PLAN_MEMBERS_FIRST = 100
-"""Devices that the first release reads in a plan; more take schema 2."""
+"""The most devices in a site plan of schema 1; more need schema 2."""
 PLAN_MEMBERS_MAX = 250
 DOORS_MAX = 256
 VOLUMES_MAX = 512
 """Volumes in one report."""
 
 NUMBER_MAX = 65_535
-"""Of a device: two bytes of the addresses that its neighbours know."""
+"""A device's number forms two bytes of its containers' addresses."""
 
 
 class DeviceKeys(model.Value, frozen=True):
@@ -40,7 +40,7 @@ class DeviceKeys(model.Value, frozen=True):
 
 
 class Member(Document, frozen=True, tag="member"):
-    """A device says who it is; signed by the join key and by itself."""
+    """A device's identity; signed by the join key and by the device itself."""
 
     device: Id
     name: Name
@@ -55,26 +55,26 @@ class Member(Document, frozen=True, tag="member"):
 
 
 class Report(Document, frozen=True, tag="report"):
-    """A node says what it runs, what it holds and what it is."""
+    """A device's status report: its replicas, stored documents and facts."""
 
     node: Name
     device: Id
     boot: Counter
     seq: Counter
     instance: Short
-    """Random per start of the daemon: tells a clone from a restart."""
+    """Random for each start of the daemon, to distinguish a clone from a restart."""
     address: Short = ""
     facts: model.Facts | None = None
     replicas: Annotated[tuple[model.ReplicaStatus, ...], Meta(max_length=1024)] = ()
     held: Annotated[tuple[model.Held, ...], Meta(max_length=2048)] = ()
     schemas: Annotated[tuple[Short, ...], Meta(max_length=64)] = ()
-    """Payload types this node accepts."""
+    """The schema version, release and features of the node; formerly payload types."""
     neighbours: Annotated[tuple[model.Neighbour, ...], Meta(max_length=100)] = ()
-    """How it sees the other devices of its site."""
+    """Its view of the other devices at its site."""
     failures: Annotated[tuple[model.Failure, ...], Meta(max_length=64)] = ()
-    """Versions that are bad here, until something newer has proved itself."""
+    """Revisions that failed here, until a newer one passes its health checks."""
     passed_on: Annotated[bool, Since(6)] = False
-    """Whether a neighbour passes it on to the hub."""
+    """Whether it reaches the hub through a neighbour's proxy."""
     volumes: Annotated[
         Annotated[tuple[model.VolumeStatus, ...], Meta(max_length=VOLUMES_MAX)] | None,
         Since(10),
@@ -96,8 +96,8 @@ class Report(Document, frozen=True, tag="report"):
 class CertificateRequest(Document, frozen=True, tag="certificate-request"):
     """Asks the hub's CA for a client certificate for a TLS key.
 
-    A device signs it to renew its own, however late; an operator signs it to let a
-    dashboard read telemetry.
+    A device signs it to renew its own certificate, even an expired one. An operator
+    signs it to let a dashboard read telemetry.
     """
 
     subject: Subject
@@ -105,7 +105,7 @@ class CertificateRequest(Document, frozen=True, tag="certificate-request"):
     key: KeyText
     """Raw Ed25519 public key, base64url."""
     serial: Counter
-    """Rises with each request, so that an old one cannot bring back an old key."""
+    """Increases with each request, so that a replay cannot restore an old key."""
 
     @property
     def stream(self) -> str:
@@ -119,7 +119,7 @@ class CertificateRequest(Document, frozen=True, tag="certificate-request"):
 
 
 class Assignment(Document, frozen=True, tag="assignment"):
-    """The hub says which replicas one node should run."""
+    """The replicas that the hub assigns to one node."""
 
     node: Name
     device: Id
@@ -140,31 +140,31 @@ class Assignment(Document, frozen=True, tag="assignment"):
 
 
 class SiteMember(model.Value, frozen=True):
-    """One device of a site, as the hub knows it: what takers judge eligibility by.
+    """A device in a site plan, with the data that decides if it can take over work.
 
-    Who it is, and by which keys, its member document says; labels and scheduling that
-    matter for what may run there, its node document or its voucher.
+    Its identity and keys come from its member document. Its labels and scheduling state
+    come from its node document or its voucher.
     """
 
     name: Name
     device: Id
     address: Short = ""
-    """Where it was last, without a port; a hint."""
+    """Its last known address, without a port; only a hint."""
     facts: model.Facts | None = None
-    """As last reported; ``ports`` hold those of replicas that never move as well."""
+    """As last reported; ``ports`` includes those of replicas that never move."""
     reserved: model.Bytes = 0
-    """Bytes of memory promised to replicas that never move."""
+    """Bytes of memory reserved for replicas that never move."""
     sealed: Annotated[tuple[SecretName, ...], Meta(max_length=1024)] = ()
     """Secrets of movable deployments that are sealed to it."""
     member_version: Counter = 1
     node_version: Counter = 0
-    """The documents this rests on: its member, and its node document, 0 for none."""
+    """The versions of the member and node documents this is based on; 0 for none."""
     number: Annotated[int, Meta(ge=0, le=NUMBER_MAX), Since(6)] = 0
-    """What tells its containers' addresses from those of others; 0: not given yet."""
+    """Makes its containers' addresses unique; 0 if not yet assigned."""
 
 
 class PlanSlot(model.Value, frozen=True):
-    """One movable slot: who holds it in which term, by the hub's latest knowledge."""
+    """A replica slot that can fail over, with its last known owner and term."""
 
     slot: Annotated[SlotName, Since(8, text="~")]
     node: Name
@@ -174,26 +174,26 @@ class PlanSlot(model.Value, frozen=True):
 
 
 class Door(model.Value, frozen=True):
-    """A way to another site: who of us has it, and who is at the other end."""
+    """A site gateway: a tunnel from a device of this site to one at another site."""
 
     site: Name
     by: Id
-    """The device of this site."""
+    """The gateway device at this site."""
     device: Id
     number: Annotated[int, Meta(ge=1, le=NUMBER_MAX)]
-    """That of the device there, as `SiteMember` has one."""
+    """The remote device's number, as in `SiteMember`."""
     port: model.PortNumber
-    """Of the relay, where both meet."""
+    """The port of the UDP relay that both ends connect to."""
     relay: HostText = ""
-    """Its host, "" for that of the hub."""
+    """The relay's host; "" for the hub's."""
     services: Annotated[tuple[ServiceName, ...], Meta(max_length=1024)] = ()
-    """What answers there, and may be called from here."""
+    """Remote services that may be called from this site."""
     welcome: Annotated[tuple[ServiceName, ...], Meta(max_length=1024)] = ()
-    """What answers here, and may be called from there."""
+    """Local services that may be called from the other site."""
 
 
 class Plan(Document, frozen=True, tag="plan"):
-    """The hub tells a site what its survivors need to take over for each other."""
+    """A site's failover plan, with which its devices fail over without the hub."""
 
     site: Name
     generation: Counter
@@ -219,13 +219,13 @@ class Plan(Document, frozen=True, tag="plan"):
 
 
 class Beacon(Document, frozen=True, tag="beacon"):
-    """The hub says that what it published is still what it means."""
+    """The hub's heartbeat, which confirms that its published state is current."""
 
     generation: Counter
     term: Counter
     seq: Counter
     at: Seconds
-    """Seconds since the epoch by the hub's clock: shown, never believed."""
+    """Seconds since the epoch by the hub's clock; displayed, but never trusted."""
 
     @property
     def stream(self) -> str:

@@ -1,18 +1,20 @@
-"""Open this to change what an operator may ask for: the shapes inside a deployment.
+"""The data model of workloads and their status, as used in signed documents.
 
-Everything here is already resolved and validated: sizes in bytes, times in seconds,
-images pinned to digests. `edge.manifest` makes these from what a person wrote; the
-same shapes are signed, travel, and are read back by every device.
-Defaults are the hardened ones; a field that weakens one is therefore always visible in
-the signed bytes, because defaults are not written. A new field has a `Since`.
+All values are resolved and validated: sizes in bytes, times in seconds, images pinned
+to digests. `edge.manifest` builds these types from a manifest; they are then signed,
+transmitted and decoded by every device.
+
+Defaults are the hardened settings. Defaults are not encoded, so a field that weakens
+one is always visible in the signed bytes. A new field needs a `Since` marker.
 """
 
+from collections.abc import Mapping
+from types import MappingProxyType
 from typing import Annotated, Literal
 
 from msgspec import Meta
 
 from edge.model.jobs import JobStatus
-from edge.model.signals import SIGNALS as SIGNALS
 from edge.model.value import Since as Since
 from edge.model.value import Value as Value
 from edge.names import (
@@ -30,8 +32,22 @@ from edge.names import (
 
 MIB = 1024 * 1024
 MESSAGE_MAX = 256 * 1024
-"""Bytes of a message that a function is run for."""
-QEMU_MEMORY = 96 * MIB  # what a virtual machine takes beside its guest's own
+"""The largest message that can trigger a function, in bytes."""
+QEMU_MEMORY = 96 * MIB  # a virtual machine's overhead beyond the guest's memory
+
+# signal(7), the numbers of x86 and Arm.
+_SIGNALS = """
+HUP INT QUIT ILL TRAP ABRT BUS FPE KILL USR1 SEGV USR2 PIPE ALRM TERM STKFLT CHLD CONT
+STOP TSTP TTIN TTOU URG XCPU XFSZ VTALRM PROF WINCH IO PWR SYS
+"""
+_RTMIN, _RTMAX = 34, 64  # as in glibc; musl reserves one more
+SIGNALS: Mapping[str, int] = MappingProxyType(
+    {name: number for number, name in enumerate(_SIGNALS.split(), start=1)}
+    | {"RTMIN": _RTMIN, "RTMAX": _RTMAX}
+    | {f"RTMIN+{above}": _RTMIN + above for above in range(1, 16)}
+    | {f"RTMAX-{below}": _RTMAX - below for below in range(1, 15)}
+)
+"""Signal name → number: ``TERM`` → 15. systemd stops on ``RTMIN+3``."""
 
 Failover = Literal["available", "strict", "none"]
 Rejoin = Literal["keep_original", "keep_taker", "keep_longest"]
@@ -45,14 +61,15 @@ Bytes = Annotated[int, Meta(ge=0, le=2**53 - 1)]
 Words = Annotated[tuple[Text, ...], Meta(max_length=256)]
 Environment = Annotated[dict[Short, Text], Meta(max_length=256)]
 FILE_MAX, FILES_MAX = 64 * 1024, 128 * 1024
-"""Bytes of one file beside a manifest, and of all of a workload."""
+"""Size limits in bytes: of one configuration file, and of all files of a workload."""
 FileText = Annotated[str, Meta(max_length=FILE_MAX)]
 
 
 class PlatformImage(Value, frozen=True):
     """One architecture of an image: its manifest digest and image ID.
 
-    The digest stands for an ID that nobody asked for (`edge.placement.platforms`).
+    If the ID was not looked up, the digest stands in for it
+    (`edge.placement.platforms`).
     """
 
     architecture: Short
@@ -61,10 +78,11 @@ class PlatformImage(Value, frozen=True):
 
 
 class Image(Value, frozen=True):
-    """An image pinned for good: saving and loading changes a manifest, not the ID.
+    """A container image pinned by digest and by image ID.
 
-    ``reference`` is ``registry/repository``, without tag or digest; ``tag`` is what
-    the person wrote, for display only; ``digest`` is what the registry answers to.
+    Saving and loading an image changes its manifest, but not its ID. ``reference`` is
+    ``registry/repository``, without tag or digest. ``tag`` is the tag as written, for
+    display only. ``digest`` is the digest to pull from the registry.
     """
 
     reference: Short
@@ -79,7 +97,7 @@ class Image(Value, frozen=True):
 
 
 class Port(Value, frozen=True):
-    """A published port; ``host`` is the device's, ``container`` inside."""
+    """A published port: ``host`` on the device, ``container`` in the container."""
 
     host: PortNumber
     container: PortNumber
@@ -88,33 +106,33 @@ class Port(Value, frozen=True):
 
 
 class Serve(Value, frozen=True):
-    """A port that containers answer on, under their workload's name."""
+    """A service port, which other containers reach under the workload's name."""
 
     port: PortNumber
     protocol: Protocol = "tcp"
 
 
 class Volume(Value, frozen=True):
-    """A folder kept outside the container.
+    """A persistent volume or bind mount.
 
-    ``source`` is a volume's name, or a path on the device when it begins with ``/``.
+    ``source`` is a volume name, or a path on the device if it begins with ``/``.
     """
 
     source: Text
     target: Text
     read_only: bool = False
     size: Annotated[Bytes, Since(9, called="disk")] = 0
-    """Bytes of the disk that it is to a virtual machine."""
+    """For a virtual machine, the size of this data disk in bytes."""
 
 
 class Tmpfs(Value, frozen=True):
-    """A folder in the container that is kept in memory, and empty at each start."""
+    """A tmpfs mount: an in-memory folder that is empty at each start."""
 
     target: Text
     size: Bytes = 0
-    """Bytes; 0: as much as the container may have of memory."""
+    """Bytes; 0 means up to the container's memory limit."""
     mode: Annotated[int, Meta(ge=0, le=0o7777)] = 0
-    """Permissions; 0: 1777, as /tmp has them."""
+    """Permissions; 0 means 1777, like /tmp."""
     exec: bool = False
     """Whether programs in it may be run."""
 
@@ -127,7 +145,10 @@ class Ulimit(Value, frozen=True):
 
 
 class Resources(Value, frozen=True):
-    """Limits; 0 means none, except for ``pids``. The kernel holds all but the last."""
+    """Resource limits; 0 means unlimited, except for ``pids``.
+
+    The kernel enforces all of them except ``ephemeral_storage``.
+    """
 
     memory: Bytes = 0
     """Bytes."""
@@ -136,20 +157,21 @@ class Resources(Value, frozen=True):
     pids: Annotated[int, Meta(ge=1, le=2**22)] = 256
     """Processes and threads; a fork bomb stops here."""
     ephemeral_storage: Annotated[Bytes, Since(4)] = 0
-    """Bytes it may write outside of its volumes; its device counts them."""
+    """Bytes that the container may write outside its volumes; measured by the device.
+    """
 
 
 class Log(Value, frozen=True):
-    """How much is kept of what a container writes to its output, and where."""
+    """Log retention: how much of a container's output is kept, and where."""
 
     keep: LogPlace = "disk"
-    """Memory spares flash, and is empty after a restart of the device."""
+    """``memory`` avoids flash wear, but is lost when the device restarts."""
     size: Bytes = MIB
-    """Bytes; the oldest lines go first."""
+    """Bytes; the oldest lines are dropped first."""
 
 
 class Health(Value, frozen=True):
-    """How to tell that a replica works; exactly one of http, tcp, command is set."""
+    """A health check; exactly one of ``http``, ``tcp`` and ``command`` is set."""
 
     http: Text = ""
     """``http://:80/healthz``; an empty host is the container itself."""
@@ -165,7 +187,7 @@ class Health(Value, frozen=True):
 
 
 class Security(Value, frozen=True):
-    """What is given back of what was taken away; empty is fully hardened."""
+    """A container's security settings; the defaults are fully hardened."""
 
     capabilities: Words = ()
     """Kernel capabilities to keep, without ``CAP_``; all others are dropped."""
@@ -177,7 +199,7 @@ class Security(Value, frozen=True):
 
 
 class Hours(Value, frozen=True):
-    """When something runs that is not always needed."""
+    """A recurring time window outside which a workload does not run."""
 
     opens: Short
     """Five fields as in crontab(5)."""
@@ -187,17 +209,17 @@ class Hours(Value, frozen=True):
 
 
 class Scale(Value, frozen=True):
-    """How many replicas load may call for, and how much load one is meant for."""
+    """Autoscaling settings: the maximum replica count and the CPU target."""
 
     max: Annotated[int, Meta(ge=1, le=10_000)]
     cpu: Annotated[int, Meta(ge=1, le=99)]
-    """Percent of a replica's own `Resources.cpus`."""
+    """Target CPU use, in percent of a replica's `Resources.cpus`."""
 
 
 class Run(Value, frozen=True):
-    """When work that ends is started, and how often it is tried.
+    """A job's trigger, retries and timeout.
 
-    Without any cause it is run once for each version.
+    Without a trigger, the job runs once per revision.
     """
 
     at: Short = ""
@@ -205,30 +227,30 @@ class Run(Value, frozen=True):
     zone: Short = "UTC"
     """A name of the IANA time zone database."""
     spread: Seconds = 0.0
-    """Seconds over which the devices' starts are spread, each at its own moment."""
+    """Seconds of jitter; each device starts at its own fixed offset within them."""
     late: Annotated[float, Meta(ge=0, le=31 * 86_400)] = 3600.0
-    """Seconds after its time at which a missed one may still begin."""
+    """Seconds after its scheduled time in which a missed run may still start."""
     called: bool = False
-    """Whether only an operator's call starts it."""
+    """Whether the job runs only when an operator starts it."""
     topic: Text = ""
-    """Each message there starts it: ``mqtt://broker/press/+/done``."""
+    """An MQTT topic whose messages trigger it: ``mqtt://broker/press/+/done``."""
     http: Annotated[int, Meta(ge=0, le=65535)] = 0
-    """Each POST to this port starts it; 0 for none."""
+    """A port on which each HTTP POST triggers it; 0 for none."""
     retries: Annotated[int, Meta(ge=0, le=100)] = 0
-    """Further starts after a failure, a time-out or an interruption."""
+    """Further attempts after a failure, a timeout or an interruption."""
     timeout: Annotated[float, Meta(ge=1, le=7 * 86_400)] = 3600.0
-    """Seconds until it is stopped, and has failed."""
+    """Seconds after which a run is stopped and counts as failed."""
     http_private: Annotated[bool, Since(10)] = False
-    """Whether `http` is a port under its name, as manifests say, or its device's."""
+    """Whether `http` is a service port, as manifests now define it, or a host port."""
 
     @property
     def is_once(self) -> bool:
-        """Return whether it is run once for each version."""
+        """Return whether the job runs once per revision."""
         return not (self.at or self.called or self.is_function)
 
     @property
     def is_function(self) -> bool:
-        """Return whether it is run once for each message."""
+        """Return whether the job is a function, which runs once per message."""
         return bool(self.topic or self.http)
 
 
@@ -238,19 +260,19 @@ class Workload(Value, frozen=True):
     name: Name
     image: Image
     replicas: Annotated[int, Meta(ge=0, le=10_000)] = 0
-    """How many copies in the fleet; 0 when ``every`` is set."""
+    """The number of replicas in the fleet; 0 when ``every`` is set."""
     every: Annotated[Short, Since(8, values=("site",))] = ""
-    """``key=value``: one copy on every device that carries the label; ``*``: on all;
-    ``site``: one in each site, on any of its devices."""
+    """``key=value``: one replica on every device with that label; ``*``: on all
+    devices; ``site``: one per site, on any of its devices."""
     failover: Failover = "none"
     rejoin: Rejoin = "keep_longest"
-    """Which copy stays when a device that was taken for dead is back."""
+    """Which copy is kept when a device that was declared dead returns."""
     lease: Annotated[float, Meta(ge=3, le=3600)] = 8.0
     """Seconds a ``strict`` replica may run on one round of grants."""
     require: Labels = {}
     """Labels a device must carry, ``fact.`` ones included."""
     prefer: Labels = {}
-    """Labels that make a device the better choice."""
+    """Labels that make a device preferred (soft affinity)."""
     sites: Annotated[tuple[Name, ...], Meta(max_length=256)] = ()
     """Sites it may run at; empty means any."""
     command: Words = ()
@@ -264,8 +286,8 @@ class Workload(Value, frozen=True):
     devices: Annotated[Words, Since(3, text=":/")] = ()
     """Devices such as ``/dev/video0``, passed through (`edge.placement.devices`)."""
     secrets: Annotated[dict[Name, Text], Meta(max_length=64), Since(8, text="$")] = {}
-    """Secret's short name → file in the container (``/run/secrets/token``), or the
-    variable that has it (``$TOKEN``)."""
+    """Secret name → the file (``/run/secrets/token``) or environment variable
+    (``$TOKEN``) that provides it in the container."""
     resources: Resources = Resources()
     security: Security = Security()
     health: Health | None = None
@@ -275,70 +297,73 @@ class Workload(Value, frozen=True):
     stop_after: Annotated[float, Meta(ge=0, le=3600)] = 10.0
     """Seconds between the stop signal and SIGKILL."""
     takers: Annotated[int, Meta(ge=0, le=100)] = 2
-    """How many stand-ins hold this workload's secrets."""
+    """How many standby devices hold this workload's secrets."""
     tmpfs: Annotated[tuple[Tmpfs, ...], Meta(max_length=64), Since(3)] = ()
     shm_size: Annotated[Bytes, Since(3)] = 0
     """Bytes of ``/dev/shm``; 0: the usual 64 MB."""
     ulimits: Annotated[dict[Short, Ulimit], Meta(max_length=32), Since(3)] = {}
     """Limits of its processes, by their names in Docker: ``nofile``, ``memlock``, …"""
     sysctls: Annotated[dict[Short, Short], Meta(max_length=32), Since(8)] = {}
-    """Settings of the kernel for its own network and shared memory."""
+    """Kernel parameters for the container's own network and shared memory."""
     groups: Annotated[tuple[Short, ...], Meta(max_length=64), Since(3)] = ()
-    """Further groups of its user: names inside the container, or numbers."""
+    """Supplementary groups of its user: names in the container, or numeric IDs."""
     hostname: Annotated[Short, Since(3)] = ""
     hosts: Annotated[dict[Short, Short], Meta(max_length=64), Since(8)] = {}
-    """Names that it finds in /etc/hosts → addresses, beside those of services."""
+    """Extra /etc/hosts entries, name → address, in addition to service names."""
     log: Annotated[Log | None, Since(5)] = None
-    """None: as `Log` says where nothing is said."""
+    """None means the defaults of `Log`."""
     telemetry: Annotated[bool, Since(5)] = False
-    """Whether it may publish figures of its own, over a socket in the container."""
+    """Whether it may publish custom metrics over a socket in the container."""
     serves: Annotated[tuple[Serve, ...], Meta(max_length=128), Since(6)] = ()
     aliases: Annotated[tuple[Short, ...], Meta(max_length=16), Since(8)] = ()
-    """Further names under which others of its deployment call it."""
+    """Additional service names within its deployment."""
     calls: Annotated[tuple[ServiceName, ...], Meta(max_length=256), Since(6)] = ()
     """Workloads of other deployments that it calls: ``shop/db``."""
     accepts: Annotated[tuple[ServiceName, ...], Meta(max_length=256), Since(6)] = ()
     """Workloads of other deployments that may call it: ``reports/daily``."""
     files: Annotated[dict[Text, FileText], Meta(max_length=64), Since(7)] = {}
-    """File in the container → what is in it. Signed, and not secret."""
+    """Path in the container → file content. Signed, but not secret."""
     reload: Annotated[Short, Since(7)] = ""
-    """The signal after which its program reads `files` again; "": a new container."""
+    """The signal that reloads `files`; "" recreates the container instead."""
     values: Annotated[tuple[Short, ...], Meta(max_length=64), Since(7)] = ()
-    """Labels that stand in `env` and `files` as ``@{label}``."""
+    """Labels that are substituted for ``@{label}`` in `env` and `files`."""
     publish: Annotated[Publish, Since(6)] = "node"
-    """Where `ports` answer: on devices with a replica, or on all of their site."""
+    """Where `ports` listen: on devices with a replica, or on all of their site."""
     reach: Annotated[Reach, Since(6)] = "site"
-    """From where it may be called, by those who may at all."""
+    """Whether permitted callers can reach it from its site or the whole fleet."""
     run: Annotated[Run | None, Since(8)] = None
-    """Set for work that ends; None: it is to run for ever."""
+    """Set for a job; None for a long-running workload."""
     needs: Annotated[tuple[Short, ...], Meta(max_length=64), Since(8)] = ()
-    """Workloads of this deployment that it waits for (`edge.runs.needs`)."""
+    """Workloads of this deployment that it depends on (`edge.runs.needs`)."""
     hours: Annotated[Hours | None, Since(8)] = None
-    """None: always."""
+    """When the workload runs; None means always."""
     scale: Annotated[Scale | None, Since(9)] = None
-    """Where set, `replicas` is the least number, and the hub may add to it."""
+    """Autoscaling; if set, `replicas` is the minimum and the hub may add more."""
     disk: Annotated[Image | None, Since(9)] = None
-    """What a virtual machine boots from; `image` is QEMU's then."""
+    """A virtual machine's boot disk; `image` is then the QEMU image."""
 
     @property
     def images(self) -> tuple[Image, ...]:
-        """Return all that a device fetches for it."""
+        """Return all images that a device pulls for this workload."""
         return (self.image, self.disk) if self.disk else (self.image,)
 
     @property
     def reserved(self) -> int:
-        """Return the bytes of memory a device sets aside for it.
+        """Return the bytes of memory that a device reserves for one replica.
 
-        That is its limit, which what it keeps in memory counts into; without one, the
-        sizes that are given for that. A log in memory counts into no limit.
+        That is the memory limit, which includes tmpfs and shared memory, or without a
+        limit the sizes given for those. An in-memory log is outside any limit and is
+        added.
         """
-        kept = sum(each.size for each in self.tmpfs) + self.shm_size
+        in_memory = sum(each.size for each in self.tmpfs) + self.shm_size
         log = self.log.size if self.log and self.log.keep == "memory" else 0
-        return (self.resources.memory or kept) + log + QEMU_MEMORY * bool(self.disk)
+        return (
+            (self.resources.memory or in_memory) + log + QEMU_MEMORY * bool(self.disk)
+        )
 
 
 class ReplicaPlace(Value, frozen=True):
-    """One replica as the hub assigns it: the slot, at which revision, which term."""
+    """A replica as assigned by the hub: its slot, revision and ownership term."""
 
     slot: Annotated[SlotName, Since(8, text="~")]
     deployment: Name
@@ -346,7 +371,7 @@ class ReplicaPlace(Value, frozen=True):
     version: Counter
     term: Counter = 1
     ended: Annotated[Counter, Since(8)] = 0
-    """Of work that ends: what is over already, as in `ReplicaStatus`."""
+    """For a job, the last finished run, as in `ReplicaStatus`."""
 
 
 ReplicaState = Literal[
@@ -361,16 +386,18 @@ ReplicaState = Literal[
     "done",
     "unknown",
 ]
-"""``ready`` is work that waits for its time, ``done`` what ran well. The last one is
-for what a newer device says and this program has no word for."""
+"""``ready`` is a job waiting for its trigger, ``done`` one that succeeded.
+
+``unknown`` stands for a state from a newer device that this release does not know.
+"""
 
 
 WELL = frozenset({"running", "ready", "done"})
-"""States in which a healthy replica is as it should be."""
+"""The states in which a healthy replica counts as working."""
 
 
 class ReplicaStatus(Value, frozen=True):
-    """One replica as its node sees it."""
+    """The status of one replica, as reported by its device."""
 
     slot: Annotated[SlotName, Since(8, text="~")]
     deployment: Name
@@ -383,12 +410,12 @@ class ReplicaStatus(Value, frozen=True):
     """Seconds since the epoch, by the device's clock, of the last change."""
     restarts: Counter = 0
     proved: bool = False
-    """Whether this version has been healthy here for as long as its rollout asks."""
+    """Whether this revision has stayed healthy here for its rollout's bake time."""
     reason: Text = ""
-    """Why it is not running or not healthy; a sentence for people."""
+    """A message on why it is not running or not healthy."""
     ended: Annotated[Counter, Since(8)] = 0
-    """Of work that ends, its last run that is over: the version where each has one,
-    else the moment that was due, in seconds since the epoch; 0 for none."""
+    """For a job, its last finished run: the revision if it runs once per revision, else
+    the scheduled time in seconds since the epoch; 0 for none."""
     job: Annotated[JobStatus | None, Since(9)] = None
 
 
@@ -406,36 +433,37 @@ class VolumeStatus(Value, frozen=True):
 
 
 class Facts(Value, frozen=True):
-    """What a device is, as it says itself; never selects secrets."""
+    """A device's self-reported hardware facts; never used to grant secrets."""
 
     architecture: Short
     memory: Bytes
     """Bytes."""
     cpus: Counter
     disk: Bytes = 0
-    """Bytes free where images go."""
+    """Bytes free on the file system that stores images."""
     disk_total: Bytes = 0
-    """Bytes of the file system where images go."""
+    """Size in bytes of the file system that stores images."""
     model: Short = ""
     serial: Short = ""
-    """The maker's serial number, "" where none is worth the name."""
+    """The manufacturer's serial number; "" if there is no meaningful one."""
     cameras: Counter = 0
     devices: Words = ()
-    """Names of devices that people look for."""
+    """Names of commonly requested device files."""
     ports: Annotated[tuple[Port, ...], Meta(max_length=1024)] = ()
     """Host ports that something other than Tutti already listens on."""
     device_marks: Annotated[Text, Since(3)] = ""
-    """Marks of the names of all other devices (`edge.placement.devices`)."""
+    """Short hashes of the names of all other device files (`edge.placement.devices`).
+    """
     unlimited: Annotated[Words, Since(3)] = ()
-    """What the kernel cannot limit here: ``memory``, ``cpu``, ``pids``."""
+    """Resources that the kernel cannot limit: ``memory``, ``cpu``, ``pids``."""
     trouble: Annotated[Text, Since(3)] = ""
-    """Why it can run no container, and what to do, "" where it can."""
+    """Why the device cannot run containers, with a remedy; "" if it can."""
     firewall: Annotated[Short, Since(6)] = ""
-    """Which one cuts containers off here (`edge.services.firewalls`), "" for none."""
+    """The firewall that blocks containers here (`edge.services.firewalls`), or ""."""
 
 
 class Held(Value, frozen=True):
-    """The newest of one stream a device holds."""
+    """The newest document version that a device has stored for one stream."""
 
     stream: Short
     version: Counter
@@ -443,7 +471,7 @@ class Held(Value, frozen=True):
 
 
 class SealedText(Value, frozen=True):
-    """Text in a box, and the key of the box sealed to each who may read it."""
+    """Encrypted text, with its key sealed to each authorised reader."""
 
     box: Annotated[str, Meta(max_length=8192)]
     """Nonce and box (XSalsa20-Poly1305), base64url."""
@@ -454,7 +482,7 @@ class SealedText(Value, frozen=True):
 
 
 class Failure(Value, frozen=True):
-    """A version that failed its trial on this device: advice, never an order."""
+    """A revision that failed its bake time on a device; advisory only."""
 
     slot: Annotated[SlotName, Since(8, text="~")]
     deployment: Name
@@ -463,9 +491,9 @@ class Failure(Value, frozen=True):
     """Seconds since the epoch, by the device's clock."""
     reason: Text = ""
     log: Annotated[str, Meta(max_length=4096)] = ""
-    """Read, as golden samples ask for, and written by nobody: see `sealed_log`."""
+    """No longer written, but the golden samples contain it: see `sealed_log`."""
     sealed_log: SealedText | None = None
-    """The last lines it wrote: nobody's business on the way to the operators."""
+    """The replica's last log lines, encrypted so that only operators can read them."""
 
 
 NeighbourState = Literal["unknown", "alive", "suspect", "dead", "leaving"]
@@ -480,8 +508,8 @@ class Neighbour(Value, frozen=True):
     state: NeighbourState
     reason: Text = ""
     has_hub: bool = False
-    """Whether it says that its own link to the hub is up."""
+    """Whether it reports that it is connected to the hub."""
     beat: Annotated[str, Meta(max_length=512)] = ""
-    """Its newest signed sign of life, base64url, where it has no link to the hub."""
+    """Its newest signed heartbeat, in base64url, if it has no hub connection."""
     path: Annotated[Detour, Since(5)] = ""
-    """How it is reached where that is not directly."""
+    """The indirect route by which it is reached; "" for a direct one."""

@@ -1,11 +1,11 @@
-"""What a device reports of a job, beside the state of its replica."""
+"""The job status that a device reports with a replica."""
 
 from edge.model.value import Value
 from edge.names import Seconds, Short
 
 
 class JobStatus(Value, frozen=True):
-    """A job's next run, and its last one that is over; times since the epoch, or 0."""
+    """A job's next run and last finished run; times are epoch seconds, or 0."""
 
     next_at: Seconds = 0.0
     run: Short = ""
@@ -14,6 +14,6 @@ class JobStatus(Value, frozen=True):
     ended_at: Seconds = 0.0
     took: Seconds = 0.0
     done_at: Seconds = 0.0
-    """When a run last ended with 0."""
+    """When a run last exited with 0."""
     turn: Short = ""
-    """Of a step without a part in the newest run: ``waiting`` or ``passed over``."""
+    """For a step that has not run in the newest run: ``waiting`` or ``passed over``."""

@@ -1,4 +1,4 @@
-"""What all signed shapes are made of, and how a field says that it came later."""
+"""The base class of signed types, and the marker for fields added in later schemas."""
 
 import msgspec
 
@@ -11,23 +11,23 @@ class Value(
     omit_defaults=True,
     gc=False,
 ):
-    """A part of a document: frozen, strict, with one spelling."""
+    """Base class of document parts: frozen, strict and canonically encoded."""
 
 
 class Since(msgspec.Struct, frozen=True, gc=False):
-    """Marks a field that older programs do not know: ``Annotated[Bytes, Since(3)]``.
+    """Marks the schema version that added a field: ``Annotated[Bytes, Since(3)]``.
 
-    A new kind of document has it on a field that none can be without. A mark is never
-    changed; `edge.documents.schemas` finds them all.
+    A new kind of document has the marker on a required field. Markers are never
+    changed; `edge.documents.schemas` collects them.
     """
 
     number: int
-    """The schema number that has it: one above the highest that was released."""
+    """The schema version: one above the highest released when the field was added."""
     values: tuple[object, ...] = ()
-    """Those that are new, where the field itself is older."""
+    """The new values, if the field itself is older."""
     length: int = 0
-    """What the list in it was limited to, where longer ones are new."""
+    """The previous length limit, if longer lists are new."""
     text: str = ""
-    """What only new words contain: the one in it, or those of the list in it."""
+    """A substring that only new values contain, in the field or any of its items."""
     called: str = ""
-    """What people know it by, where that is not the name of the field."""
+    """The name to show in messages, if it differs from the field name."""

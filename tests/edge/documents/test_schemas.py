@@ -81,7 +81,7 @@ def test_there_is_one_number_for_each_order():
     """Or one order would have two digests."""
     for document, number in ((PLAIN, 3), (NEWER, 1)):
         kind = documents.payload_type(type(document), number)
-        with pytest.raises(WireError, match="regular"):
+        with pytest.raises(WireError, match="canonical"):
             documents.parse(kind, documents.encode(document))
 
 
