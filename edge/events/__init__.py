@@ -1,1 +1,1 @@
-"""Open this to change which events there are, and what they say beside a sentence."""
+"""The event log's vocabulary: event kinds, structured fields and filters."""

@@ -1,7 +1,7 @@
-"""What an event says beside its sentence, for programs that group and draw events.
+"""The structured fields of events, for programs that group and chart them.
 
-Every part is optional: devices of older releases tell none, and what follows from the
-subject is not sent at all, for each byte of it would cost on a metered link.
+Every field is optional. Older devices send none, and fields that follow from the
+subject are never sent, to save bytes on metered links.
 """
 
 from typing import Annotated, TypedDict
@@ -12,15 +12,15 @@ from msgspec import Meta, structs
 from edge.names import SLOT, Counter, Seconds, deployment_of, is_name
 
 BYTES_MAX = 2048
-"""Of an event on its way to the hub; docs/protocol.md."""
+"""The largest event that a device may send to the hub; see docs/protocol.md."""
 KIND_MAX, SUBJECT_MAX = 64, 256
 OF_DEPLOYMENTS = frozenset({"deployment", "control", "secret"})
-"""Streams of documents whose second part is the name of a deployment."""
+"""Stream kinds whose second path segment is a deployment name."""
 Short = Annotated[str, Meta(max_length=SUBJECT_MAX)]
 
 
 class DeviceParts(TypedDict, total=False):
-    """What a device can tell; `edge.api.hub.Event` says what each means."""
+    """The fields that a device can set; `edge.api.hub.Event` documents each."""
 
     peer: str
     version: int
@@ -38,7 +38,7 @@ class DeviceParts(TypedDict, total=False):
 
 
 class Parts(DeviceParts, total=False):
-    """What can be given with an event of the hub's."""
+    """The fields that the hub can set on an event."""
 
     site: str
     node: str
@@ -47,7 +47,7 @@ class Parts(DeviceParts, total=False):
 
 
 class Said(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """The parts of a device's event as they are kept and sent."""
+    """The structured fields of a device's event, as stored and sent."""
 
     peer: Short = ""
     version: Counter = 0
@@ -65,7 +65,7 @@ class Said(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class DeviceEvent(Said, frozen=True, kw_only=True, omit_defaults=True):
-    """An event as a device sends it; who sends it, the broker vouches for."""
+    """An event as a device sends it; the broker authenticates the sender."""
 
     at: Annotated[Seconds, Meta(description="by the clock of the device")]
     kind: Annotated[str, Meta(max_length=KIND_MAX)]
@@ -77,17 +77,17 @@ class DeviceEvent(Said, frozen=True, kw_only=True, omit_defaults=True):
 
 
 def named(subject: str) -> Parts:
-    """Return what the subject of an event says by itself: slot and deployment."""
+    """Derive the slot and deployment fields from an event's subject."""
     if SLOT.fullmatch(subject):
         return Parts(slot=subject, deployment=deployment_of(subject))
     stream, _, rest = subject.partition("/")
     name = rest.partition("/")[0]
-    is_of_one = stream in OF_DEPLOYMENTS and is_name(name)
-    return Parts(deployment=name) if is_of_one else Parts()
+    names_deployment = stream in OF_DEPLOYMENTS and is_name(name)
+    return Parts(deployment=name) if names_deployment else Parts()
 
 
 def encode(event: DeviceEvent) -> bytes:
-    """Return an event for the hub, cut where it would be too long to be taken."""
+    """Encode an event for the hub, truncating it to the size limit."""
     fitting = structs.replace(
         event,
         kind=event.kind[:KIND_MAX],
@@ -96,7 +96,7 @@ def encode(event: DeviceEvent) -> bytes:
     )
     data = msgspec.json.encode(fitting)
     while len(data) > BYTES_MAX and fitting.text:
-        # A character takes at most six bytes, so that this ends after a few rounds.
+        # A character takes at most six bytes, so this ends after a few rounds.
         fewer = max(1, (len(data) - BYTES_MAX) // 6)
         fitting = structs.replace(fitting, text=fitting.text[:-fewer])
         data = msgspec.json.encode(fitting)

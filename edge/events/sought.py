@@ -1,4 +1,4 @@
-"""Which events somebody asks for, and in which order people read them."""
+"""Filters events and sorts them chronologically."""
 
 from collections.abc import Iterable
 
@@ -8,18 +8,18 @@ from edge.api.hub import Event
 
 
 class Sought(Struct, frozen=True, kw_only=True):
-    """What events have to be about; "" and 0.0 are anything."""
+    """Criteria that events must match; "" and 0.0 match anything."""
 
     site: str = ""
     node: str = ""
-    """This device, or its neighbours' word on it."""
+    """Matches this device's events, and its neighbours' events about it."""
     deployment: str = ""
     kind: str = ""
     since: float = 0.0
-    """When they happened at the earliest, in seconds since the epoch."""
+    """The earliest time of occurrence, in seconds since the epoch."""
 
     def matches(self, event: Event) -> bool:
-        """Return whether an event is one; a hub of an older release sends all."""
+        """Return whether an event matches; older hubs do not filter."""
         return (
             self.site in {"", event.site}
             and self.node in {"", event.node, event.peer}
@@ -30,14 +30,14 @@ class Sought(Struct, frozen=True, kw_only=True):
 
 
 def happened_at(event: Event) -> float:
-    """Return when it happened, by the hub's clock."""
+    """Return when an event happened, by the hub's clock."""
     return event.happened_at or event.at
 
 
 def merged(events: Iterable[Event]) -> list[Event]:
-    """Return events of all devices in the order in which they happened.
+    """Sort the events of all devices by the time they happened.
 
-    What one device told stays in its own order, whatever its clock did meanwhile.
+    Each device's events keep their order, even if its clock jumped.
     """
     latest: dict[str, float] = {}
     keyed: list[tuple[float, int, Event]] = []

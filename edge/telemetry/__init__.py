@@ -1,1 +1,1 @@
-"""Open this to change which figures devices tell, and how they travel."""
+"""Device and workload metrics: their definitions, aggregation and MQTT messages."""

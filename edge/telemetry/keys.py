@@ -1,16 +1,17 @@
-"""The one table of figures: what each key means, and what becomes of it when bytes end.
+"""The table of metrics: the meaning of each key, and how its samples are aggregated.
 
-`KEYS` is what devices tell of themselves and of their workloads; docs/observability.md
-has its table from here. What a workload publishes itself begins with ``app_``, so that
-no new key of ours ever meets one of theirs, and its name says how it degrades.
+`METRICS` lists what devices report about themselves and their workloads; the table in
+docs/observability.md is generated from it. A workload's custom metrics begin with
+``app_``, so they never collide with new built-in keys, and their suffix selects the
+aggregation.
 
-A message tells of a stretch of time. Each series says what is left of its samples:
+A message covers a time window. Each series aggregates its samples in one of these ways:
 
-- ``last``: the newest value.
-- ``extremes``: the newest, and the lowest and highest as ``KEY_min`` and ``KEY_max``
+* ``last``: the newest value.
+* ``extremes``: the newest, plus the lowest and highest as ``KEY_min`` and ``KEY_max``
   where they differ from it.
-- ``mean``: their mean.
-- ``drop``: the newest value; while the hub cannot be reached nothing is kept.
+* ``mean``: the mean.
+* ``drop``: the newest value; nothing is buffered while the hub is unreachable.
 """
 
 import re
@@ -21,22 +22,22 @@ from msgspec import Struct
 
 Degrade = Literal["last", "extremes", "mean", "drop"]
 Kind = Literal["gauge", "counter"]
-"""A counter only grows, and begins again at 0."""
+"""A counter only increases, until it resets to 0."""
 Subject = Literal["device", "workload"]
 BOTH: tuple[Subject, ...] = ("device", "workload")
 DEVICE: tuple[Subject, ...] = ("device",)
 WORKLOAD: tuple[Subject, ...] = ("workload",)
 
 APP = "app_"
-"""Before the name of everything that a workload publishes."""
+"""The prefix of all custom metrics that a workload publishes."""
 APP_NAME = re.compile(r"[a-z][a-z0-9_]{0,39}")
 LOWEST, HIGHEST = "_min", "_max"
 SAID: Mapping[str, Degrade] = {"_total": "last", "_mean": "mean", "_now": "drop"}
-"""How a published name ends → how its series degrades; all others keep extremes."""
+"""Suffix of a custom metric → its aggregation; all others keep extremes."""
 
 
 class Key(Struct, frozen=True, kw_only=True):
-    """One row of the table."""
+    """The name, unit, description and aggregation of a built-in metric."""
 
     name: str
     unit: str
@@ -50,57 +51,57 @@ TABLE = (
     Key(
         name="cpu_percent",
         unit="%",
-        text="how busy the processors are: 100 is all cores",
+        text="CPU usage; 100 means all cores",
         degrade="mean",
         of=BOTH,
     ),
     Key(
         name="load_1m",
         unit="processes",
-        text="how many ran or wanted to, on average over a minute",
+        text="load average over one minute",
         degrade="drop",
     ),
     Key(
         name="mem_used_bytes",
         unit="bytes",
-        text="memory in use, without caches that can be dropped",
+        text="memory in use, excluding reclaimable caches",
         degrade="extremes",
         of=BOTH,
     ),
     Key(
         name="mem_total_bytes",
         unit="bytes",
-        text="memory of the device",
+        text="total memory of the device",
         degrade="drop",
     ),
     Key(
         name="disk_free_bytes",
         unit="bytes",
-        text="what is free where images are kept",
+        text="free space on the file system that stores images",
         degrade="last",
     ),
     Key(
         name="disk_total_bytes",
         unit="bytes",
-        text="size of the file system where images are kept",
+        text="size of the file system that stores images",
         degrade="drop",
     ),
     Key(
         name="inodes_free_percent",
         unit="%",
-        text="how many more files fit there; at 0 a disk is full that has room",
+        text="free inodes on the file system that stores images",
         degrade="last",
     ),
     Key(
         name="temp_c",
         unit="°C",
-        text="temperature of the processor",
+        text="CPU temperature",
         degrade="extremes",
     ),
     Key(
         name="throttled_percent",
         unit="%",
-        text="for how much of the time heat or weak power slowed the processor",
+        text="share of time the CPU was throttled by heat or low voltage",
         degrade="mean",
     ),
     Key(
@@ -113,7 +114,7 @@ TABLE = (
     Key(
         name="clock_offset_s",
         unit="seconds",
-        text="how far the hub's clock was ahead of the device's when it last said so",
+        text="how far the hub's clock was ahead of the device's when last compared",
         degrade="drop",
     ),
     Key(
@@ -135,7 +136,7 @@ TABLE = (
     Key(
         name="disk_written_bytes",
         unit="bytes",
-        text="written to disks since the start: what wears out flash",
+        text="written to disks since the start; writes wear out flash",
         degrade="last",
         kind="counter",
         of=BOTH,
@@ -143,7 +144,7 @@ TABLE = (
     Key(
         name="restarts",
         unit="times",
-        text="how often it was started again after it ended",
+        text="container restarts",
         degrade="last",
         kind="counter",
         of=WORKLOAD,
@@ -151,7 +152,7 @@ TABLE = (
     Key(
         name="probe_ms",
         unit="milliseconds",
-        text="how long its health check took",
+        text="duration of the health check",
         degrade="extremes",
         of=WORKLOAD,
     ),
@@ -160,20 +161,22 @@ KEYS: Mapping[str, Key] = {each.name: each for each in TABLE}
 
 
 def degrade(name: str) -> Degrade:
-    """Return what is left of a series when its samples become fewer."""
+    """Return how the samples of a metric are aggregated."""
     if known := KEYS.get(name):
         return known.degrade
-    return next((how for end, how in SAID.items() if name.endswith(end)), "extremes")
+    return next(
+        (how for suffix, how in SAID.items() if name.endswith(suffix)), "extremes"
+    )
 
 
 def is_counter(name: str) -> bool:
-    """Return whether a series only grows, and begins again at 0."""
+    """Return whether a metric is a counter rather than a gauge."""
     known = KEYS.get(name)
     return known.kind == "counter" if known else name.endswith("_total")
 
 
 def is_key(name: str) -> bool:
-    """Return whether a device may tell a series of this name."""
+    """Return whether a name is a built-in metric or a valid custom one."""
     published = name.removeprefix(APP)
     return name in KEYS or (
         published != name and APP_NAME.fullmatch(published) is not None

@@ -1,11 +1,11 @@
-"""How figures travel: flat JSON with the unit in each key, for any MQTT client.
+"""MQTT metrics messages: flat JSON with the unit in each key, for any MQTT client.
 
-What is new goes to ``telemetry/system`` and ``telemetry/workload/DEPLOYMENT/WORKLOAD``.
-What a device measured while the hub was away comes later, at ``telemetry/past``, so
-that no dashboard takes it for the present: there ``at`` and ``for_s`` say of when it
-is, and ``of`` names the workload.
+Current values go to ``telemetry/system`` and
+``telemetry/workload/DEPLOYMENT/WORKLOAD``. Values buffered while the hub was offline go
+to ``telemetry/past``, so that no dashboard takes them for current. There ``at`` and
+``for_s`` give the time window, and ``of`` names the workload.
 
-`read` believes nothing: it is given what any device of the fleet sent.
+`decode` treats its input as untrusted: any device of the fleet may have sent it.
 """
 
 import math
@@ -24,16 +24,16 @@ from edge.telemetry.stretches import Span, Stretch
 SYSTEM, PAST, WORKLOAD = "telemetry/system", "telemetry/past", "telemetry/workload"
 AT, LASTS, OF = "at", "for_s", "of"
 PAYLOAD_MAX = 16 * 1024
-"""Bytes of one message: `SERIES_MAX` series with their extremes are less."""
+"""Bytes per message; enough for `SERIES_MAX` series with their extremes."""
 SERIES_MAX = 64
 LARGEST = 2.0**53
-"""Beyond it, programs that read JSON numbers as doubles get another one."""
+"""Larger integers lose precision in programs that read JSON numbers as doubles."""
 PLACES = 3
-"""Decimals that are told; a sensor of a small device has fewer."""
+"""More than the sensors of a small device can resolve."""
 
 
 class Told(Struct, frozen=True, kw_only=True):
-    """What a device said; ``workload`` is ``deployment/workload``, "" for itself."""
+    """Decoded metrics; ``workload`` is ``deployment/workload``, "" for the device."""
 
     workload: str
     stretch: Stretch
@@ -41,7 +41,7 @@ class Told(Struct, frozen=True, kw_only=True):
 
 
 def topic(fleet: FleetName, node: NodeName, leaf: str) -> str:
-    """Return where a device publishes what belongs to one of these leaves."""
+    """Return a device's full metrics topic for a topic suffix (``leaf``)."""
     if leaf == SYSTEM:
         return topics.telemetry_system(fleet, node)
     if leaf == PAST:
@@ -51,36 +51,36 @@ def topic(fleet: FleetName, node: NodeName, leaf: str) -> str:
     return topics.telemetry_workload(fleet, node, *names)
 
 
-def write(stretch: Stretch) -> bytes:
-    """Return the message of what was just measured."""
-    return msgspec.json.encode(dict(_fields(stretch)))
+def write(window: Stretch) -> bytes:
+    """Encode a message with current metrics."""
+    return msgspec.json.encode(dict(_fields(window)))
 
 
-def write_past(workload: str, stretch: Stretch) -> bytes:
-    """Return the message of what was measured earlier."""
-    when = {AT: round(stretch.at), LASTS: round(stretch.lasts)}
-    of = {OF: workload} if workload else {}
-    return msgspec.json.encode({**when, **of, **dict(_fields(stretch))})
+def write_past(workload: str, window: Stretch) -> bytes:
+    """Encode a message with metrics that were buffered earlier."""
+    when = {AT: round(window.at), LASTS: round(window.lasts)}
+    subject = {OF: workload} if workload else {}
+    return msgspec.json.encode({**when, **subject, **dict(_fields(window))})
 
 
 def read(leaf: str, payload: bytes, now: float) -> Told | None:
-    """Return what a message says, None where it says nothing that we know.
+    """Decode a metrics message; return None if it is invalid.
 
-    ``leaf`` is the topic behind the device's name; ``now`` when it came. Series that
-    no device of ours tells are passed over, and so is whatever is no number.
+    ``leaf`` is the topic after the device's name, and ``now`` the time of receipt.
+    Unknown series and values that are not numbers are skipped.
     """
     if len(payload) > PAYLOAD_MAX:
         return None
     try:
-        said = msgspec.json.decode(payload, type=dict[str, object])
+        fields = msgspec.json.decode(payload, type=dict[str, object])
     except (msgspec.MsgspecError, UnicodeError, RecursionError):
         return None
-    workload, is_past = _workload(leaf, said), leaf == PAST
+    workload, is_past = _workload(leaf, fields), leaf == PAST
     if workload is None:
         return None
     numbers = {
         key: float(value)
-        for key, value in said.items()
+        for key, value in fields.items()
         if is_number(value, at_most=LARGEST)
     }
     at = numbers.get(AT, now) if is_past else now
@@ -90,7 +90,7 @@ def read(leaf: str, payload: bytes, now: float) -> Told | None:
 
 
 def is_number(value: object, *, at_most: float) -> TypeGuard[float]:
-    """Return whether a value is a finite number of that size at most."""
+    """Return whether a value is a finite number with magnitude up to ``at_most``."""
     return (
         isinstance(value, int | float)
         and not isinstance(value, bool)
@@ -99,29 +99,29 @@ def is_number(value: object, *, at_most: float) -> TypeGuard[float]:
     )
 
 
-def _workload(leaf: str, said: Mapping[str, object]) -> str | None:
-    """Return whose figures they are, "" for the device's own, None for nobody's."""
-    if leaf == SYSTEM or (leaf == PAST and OF not in said):
+def _workload(leaf: str, fields: Mapping[str, object]) -> str | None:
+    """Return the message's workload, "" for the device itself, or None if invalid."""
+    if leaf == SYSTEM or (leaf == PAST and OF not in fields):
         return ""
-    of = str(said[OF]) if leaf == PAST else leaf.removeprefix(f"{WORKLOAD}/")
-    deployment, _, workload = of.partition("/")
-    is_known = of != leaf and is_name(deployment) and is_name(workload)
-    return of if is_known else None
+    name = str(fields[OF]) if leaf == PAST else leaf.removeprefix(f"{WORKLOAD}/")
+    deployment, _, workload = name.partition("/")
+    is_known = name != leaf and is_name(deployment) and is_name(workload)
+    return name if is_known else None
 
 
-def _fields(stretch: Stretch) -> Iterator[tuple[str, float]]:
-    for key, span in stretch.series.items():
-        last = _short(span.last)
+def _fields(window: Stretch) -> Iterator[tuple[str, float]]:
+    for key, span in window.series.items():
+        last = _rounded(span.last)
         yield key, last
         if keys.degrade(key) != "extremes":
             continue
-        for end, value in ((LOWEST, span.low), (HIGHEST, span.high)):
-            if _short(value) != last:
-                yield key + end, _short(value)
+        for suffix, value in ((LOWEST, span.low), (HIGHEST, span.high)):
+            if _rounded(value) != last:
+                yield key + suffix, _rounded(value)
 
 
-def _short(value: float) -> float:
-    """Return a number in few letters: whole ones without a point."""
+def _rounded(value: float) -> float:
+    """Round a number for a compact encoding; whole numbers become integers."""
     rounded = round(value, PLACES)
     return int(rounded) if rounded == int(rounded) else rounded
 

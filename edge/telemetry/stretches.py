@@ -1,8 +1,8 @@
-"""What is known of a stretch of time: each series with its lowest and highest value.
+"""Aggregates metrics over time windows, keeping each series' lowest and highest value.
 
-A sample is the shortest stretch. `joined` makes one of two, and loses only what the
-series allow (`edge.telemetry.keys`), so devices thin out by it what they could not
-send, and a hub what it keeps.
+A sample is the shortest window. `merge` combines two windows and loses only what each
+series allows (`edge.telemetry.keys`). Devices use it to downsample metrics that they
+could not send, and the hub to downsample its history.
 """
 
 from collections.abc import Mapping
@@ -15,7 +15,7 @@ from edge.telemetry import keys
 
 
 class Span(NamedTuple):
-    """One series over a stretch; ``last`` is the mean where the series asks for it."""
+    """One series over a window; ``last`` holds the mean for ``mean`` series."""
 
     low: float
     last: float
@@ -23,7 +23,7 @@ class Span(NamedTuple):
 
 
 class Stretch(Struct, frozen=True, kw_only=True):
-    """What was measured until ``at``, over ``lasts`` seconds."""
+    """The metrics of the ``lasts`` seconds that end at ``at``."""
 
     at: float
     lasts: float
@@ -31,14 +31,14 @@ class Stretch(Struct, frozen=True, kw_only=True):
 
 
 def sample(values: Mapping[str, float], at: float, lasts: float) -> Stretch:
-    """Return the stretch of a single reading."""
+    """Return a window that contains a single reading."""
     return Stretch(at=at, lasts=lasts, series=gathered({}, values))
 
 
 def gathered(
     before: Mapping[str, Span], values: Mapping[str, float]
 ) -> dict[str, Span]:
-    """Return one sample's series after one more reading within it."""
+    """Return the series of a sample, updated with one more reading."""
     series = dict(before)
     for key, value in values.items():
         early = series.get(key, Span(value, value, value))
@@ -46,31 +46,35 @@ def gathered(
     return series
 
 
-def joined(first: Stretch, then: Stretch) -> Stretch:
-    """Return both as one; ``then`` is the later one."""
+def joined(first: Stretch, second: Stretch) -> Stretch:
+    """Merge two consecutive windows into one."""
     series = dict(first.series)
-    for key, late in then.series.items():
+    for key, late in second.series.items():
         early = series.get(key)
-        series[key] = late if early is None else _span(key, early, late, first, then)
-    return Stretch(at=then.at, lasts=first.lasts + then.lasts, series=series)
+        series[key] = (
+            late if early is None else _merge_series(key, early, late, first, second)
+        )
+    return Stretch(at=second.at, lasts=first.lasts + second.lasts, series=series)
 
 
-def kept(stretch: Stretch) -> Stretch:
-    """Return what is worth keeping for a hub that cannot be reached."""
+def kept(window: Stretch) -> Stretch:
+    """Remove the series that are not buffered while the hub is unreachable."""
     series = {
-        key: span for key, span in stretch.series.items() if keys.degrade(key) != "drop"
+        key: span for key, span in window.series.items() if keys.degrade(key) != "drop"
     }
-    return Stretch(at=stretch.at, lasts=stretch.lasts, series=series)
+    return Stretch(at=window.at, lasts=window.lasts, series=series)
 
 
-def moved(stretch: Stretch, seconds: float) -> Stretch:
-    """Return it as another clock dates it."""
-    return replace(stretch, at=stretch.at + seconds)
+def moved(window: Stretch, seconds: float) -> Stretch:
+    """Shift a window's time by ``seconds``, to convert it to another clock."""
+    return replace(window, at=window.at + seconds)
 
 
-def _span(key: str, early: Span, late: Span, first: Stretch, then: Stretch) -> Span:
+def _merge_series(
+    key: str, early: Span, late: Span, first: Stretch, second: Stretch
+) -> Span:
     last = late.last
-    if keys.degrade(key) == "mean" and first.lasts + then.lasts > 0:
-        weighed = early.last * first.lasts + late.last * then.lasts
-        last = weighed / (first.lasts + then.lasts)
+    if keys.degrade(key) == "mean" and first.lasts + second.lasts > 0:
+        weighed = early.last * first.lasts + late.last * second.lasts
+        last = weighed / (first.lasts + second.lasts)
     return Span(min(early.low, late.low), last, max(early.high, late.high))
