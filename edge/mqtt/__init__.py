@@ -1,1 +1,1 @@
-"""Open this to change how any of our programs talks to an MQTT broker."""
+"""The MQTT 5 client shared by hub and devices, and its message types."""

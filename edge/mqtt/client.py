@@ -1,17 +1,18 @@
-"""MQTT for daemons: one identity at one broker, connected as long as it can be.
+"""An asyncio MQTT client for daemons, which reconnects automatically.
 
-A `Broker` is an async iterator of what happens (`Connected`, `Message`,
-`Disconnected`), so that a daemon is one loop. Rules:
+`MqttClient` is an async iterator of events (`Connected`, `MqttMessage`,
+`Disconnected`), so a daemon can be a single loop. It guarantees:
 
-- Nothing blocks the event loop and nothing wakes it in vain (`edge.mqtt.connection`).
-- No queue grows without a bound. Outgoing: `publish` waits for the broker's
-  acknowledgement and keeps nothing while offline, the caller's outbox does. Incoming:
-  the broker may have ``queue_max`` messages out (MQTT 5 receive maximum), and one is
+* Nothing blocks the event loop or wakes it needlessly (`edge.mqtt.connection`).
+* All queues are bounded. Outgoing: `publish` waits for the broker's acknowledgement and
+  buffers nothing while offline; the caller's outbox does that. Incoming: the broker may
+  have ``queue_max`` unacknowledged messages (MQTT 5 receive maximum), and one is
   acknowledged when the consumer asks for the next.
-- A lost connection is made again after a jittered pause, with every subscription.
-- It raises only our errors; what a hostile broker does ends in `Disconnected`.
+* A lost connection is reopened after a jittered back-off, with all subscriptions.
+* It raises only Tutti's errors; a hostile broker causes at worst `Disconnected`.
 
-Messages may come twice (QoS 1, overlapping subscriptions): handlers are idempotent.
+Messages may arrive twice (QoS 1, overlapping subscriptions), so handlers must be
+idempotent.
 """
 
 import asyncio
@@ -39,22 +40,22 @@ __all__ = [
     "Will",
 ]
 
-EVENTS_MAX = 64  # connection events kept for a consumer that does not look
-# Mosquitto 2.0 goes one over the receive maximum each time the client publishes, so
-# the count is no proof of bad faith; the bytes (see `_receive`) are the hard limit.
+EVENTS_MAX = 64  # connection events queued for a slow consumer
+# Mosquitto 2.0 exceeds the receive maximum by one each time the client publishes, so
+# the count does not prove abuse; the byte count (see `_receive`) is the hard limit.
 WAITING_MAX = 1024
 
 Check = Callable[[], Awaitable[None]]
-"""Comes before each attempt to connect; what it raises ends the client."""
+"""Runs before each connection attempt; an exception from it stops the client."""
 _Delivered = tuple[Connection, Received]
 
 
 class Broker:
-    """One client of one broker, connected for as long as the context is open.
+    """A client of one MQTT broker, which stays connected while the context is open.
 
-    ``counters`` names what happened: ``connected``, ``failed`` (attempts),
-    ``refused`` (publishes), ``refused-subscription``, ``overflow`` (messages beyond
-    ``queue_max``), ``forgotten`` (connection events nobody took).
+    ``counters`` has ``connected``, ``failed`` (attempts), ``refused`` (publishes),
+    ``refused-subscription``, ``overflow`` (messages beyond ``queue_max``) and
+    ``forgotten`` (dropped connection events).
     """
 
     def __init__(
@@ -64,17 +65,17 @@ class Broker:
         self.counters: Counter[str] = Counter()
         self._settings = settings
         self._rng = rng
-        self._topics: dict[str, int] = {}  # with the QoS that was asked for
+        self._topics: dict[str, int] = {}  # topic → requested QoS
         self._events: asyncio.Queue[Connected | Disconnected | _Delivered | None]
         self._events = asyncio.Queue()
-        self._waiting = self._held = 0  # messages among the events, and their bytes
-        self._taken: _Delivered | None = None
-        self._said = ""  # why the last attempt failed: said once, not at every try
+        self._queued = self._queued_bytes = 0  # messages in the event queue
+        self._unacknowledged: _Delivered | None = None
+        self._last_failure = ""  # reported once, not on every retry
         self._drained = asyncio.Event()
         self._drained.set()
         self._awake = asyncio.Event()
         self._connection: Connection | None = None
-        self._since = math.inf  # when it was made, by the loop's clock
+        self._connected_at = math.inf  # by the loop's clock
         self._task: asyncio.Task[None] | None = None
 
     async def __aenter__(self) -> Self:
@@ -101,53 +102,53 @@ class Broker:
 
     async def __anext__(self) -> Event:
         """Return the next event, and acknowledge the message returned before."""
-        if self._taken is not None:
-            connection, received = self._taken
-            self._taken = None
+        if self._unacknowledged is not None:
+            connection, received = self._unacknowledged
+            self._unacknowledged = None
             connection.acknowledge(received)
         event = await self._events.get()
         if event is None:
-            raise self._over()
+            raise self._end_iteration()
         if not isinstance(event, tuple):
             return event
-        self._waiting -= 1
-        self._held -= len(event[1].message.payload)
-        if not self._waiting:
+        self._queued -= 1
+        self._queued_bytes -= len(event[1].message.payload)
+        if not self._queued:
             self._drained.set()
-        self._taken = event
+        self._unacknowledged = event
         return event[1].message
 
     @property
     def is_connected(self) -> bool:
-        """Whether the broker has accepted us and not gone away since."""
+        """Return whether the client is currently connected to the broker."""
         return self._connection is not None
 
     @property
     def own_address(self) -> str:
-        """Return this machine's address on the way to the broker, "" while offline."""
+        """Return the local IP address of the connection, or "" while offline."""
         return self._connection.own_address if self._connection else ""
 
     async def publish(
         self, topic: str, payload: bytes, *, qos: int = 1, retain: bool = False
     ) -> Delivery:
-        """Publish and return what became of it; keeps nothing back.
+        """Publish a message and return the outcome; nothing is queued for later.
 
-        QoS 1 waits for the broker's acknowledgement; with ``in_flight`` of them
-        unanswered the next caller waits. Raises `WireError` for a topic or QoS that
-        cannot exist.
+        QoS 1 waits for the broker's acknowledgement; with ``in_flight`` unacknowledged
+        messages, the next caller waits. Raises `WireError` for an invalid topic or QoS.
         """
         if self._connection is None:
             return Delivery.OFFLINE
-        verdict = await self._connection.publish(topic, payload, qos, retain=retain)
-        if verdict is Delivery.REFUSED:
+        delivery = await self._connection.publish(topic, payload, qos, retain=retain)
+        if delivery is Delivery.REFUSED:
             self.counters["refused"] += 1
-        return verdict
+        return delivery
 
     async def subscribe(self, *topics: str, qos: int = 1) -> None:
         """Subscribe now, if connected, and after every reconnect.
 
-        Returns when the broker answered, or at once while offline. With QoS 0 the
-        broker keeps nothing for us while we are away, and we may pass messages over.
+        Returns once the broker has acknowledged, or at once while offline. With QoS 0
+        the broker queues nothing while the client is offline, and messages may be
+        dropped.
         """
         fresh = {topic: qos for topic in topics if topic not in self._topics}
         self._topics |= fresh
@@ -155,9 +156,9 @@ class Broker:
             await self._subscribe(self._connection, fresh)
 
     async def reload(self, settings: Settings) -> None:
-        """Reconnect with other settings, as after a certificate was renewed.
+        """Reconnect with new settings, for example after a certificate renewal.
 
-        The last will stays unpublished.
+        The last will is not published.
         """
         self._settings = settings
         self._awake.set()
@@ -168,23 +169,23 @@ class Broker:
         loop = asyncio.get_running_loop()
         pause = self._settings.retry_first
         while True:
-            # What the last connection brought must be taken before more may come.
+            # Reconnect only once the previous connection's messages are consumed.
             await self._drained.wait()
-            self._since = math.inf
+            self._connected_at = math.inf
             if self._check is not None:
                 await self._check()
             end = await self._session()
-            if end.reason != self._said:
-                self._announce(end)
-            self._said = end.reason
-            # An attempt that took long and failed is no connection that lasted.
-            if loop.time() - self._since > self._settings.retry_last:
+            if end.reason != self._last_failure:
+                self._emit(end)
+            self._last_failure = end.reason
+            # Only a connection that lasted resets the back-off, not a slow failure.
+            if loop.time() - self._connected_at > self._settings.retry_last:
                 pause = self._settings.retry_first
-            await self._rest(pause * self._rng.uniform(0.5, 1.0))
-            pause = min(pause * 2, self._slowest(end))
+            await self._sleep(pause * self._rng.uniform(0.5, 1.0))
+            pause = min(pause * 2, self._max_delay(end))
 
     async def _session(self) -> Disconnected:
-        """Connect, stay until the end, and say how it ended."""
+        """Connect, wait until the connection ends, and return the reason."""
         settings = self._settings
         try:
             opened = await dial.open_socket(
@@ -200,30 +201,30 @@ class Broker:
             return Disconnected(reason=str(error), is_refusal=is_refusal)
         connection = Connection(settings, opened, self._receive)
         try:
-            return await self._stay(connection, settings)
+            return await self._serve(connection, settings)
         finally:
             self._connection = None
-            connection.end("cannot stay connected: we left")
+            connection.end("cannot stay connected: closed by this client")
 
-    async def _stay(self, connection: Connection, settings: Settings) -> Disconnected:
+    async def _serve(self, connection: Connection, settings: Settings) -> Disconnected:
         if await connection.greet() is None:
             self.counters["failed"] += 1
         elif settings is self._settings:
-            self._welcome(connection)
+            self._mark_connected(connection)
             await self._subscribe(connection, self._topics)
             await asyncio.wait({connection.ended})
-        else:  # reloaded meanwhile: this was yesterday's certificate
+        else:  # reloaded meanwhile: this connection uses the old certificate
             await connection.leave(with_will=False)
         return connection.ended.result()
 
-    def _welcome(self, connection: Connection) -> None:
-        """Announce a connection, once, and before the first message it brings."""
+    def _mark_connected(self, connection: Connection) -> None:
+        """Emit `Connected` once per connection, before its first message."""
         if self._connection is not connection:
             self.counters["connected"] += 1
             self._connection = connection
-            self._since = asyncio.get_running_loop().time()
-            self._said = ""
-            self._announce(Connected(session_present=connection.session_present))
+            self._connected_at = asyncio.get_running_loop().time()
+            self._last_failure = ""
+            self._emit(Connected(session_present=connection.session_present))
 
     async def _subscribe(self, connection: Connection, topics: dict[str, int]) -> None:
         before = connection.refused_subscriptions
@@ -233,11 +234,11 @@ class Broker:
         if refused:
             self.counters["refused-subscription"] += refused
 
-    def _slowest(self, end: Disconnected) -> float:
+    def _max_delay(self, end: Disconnected) -> float:
         settings = self._settings
         return settings.retry_refused if end.is_refusal else settings.retry_last
 
-    async def _rest(self, pause: float) -> None:
+    async def _sleep(self, pause: float) -> None:
         try:
             async with asyncio.timeout(pause):
                 await self._awake.wait()
@@ -245,30 +246,30 @@ class Broker:
             pass
         self._awake.clear()
 
-    def _announce(self, event: Connected | Disconnected) -> None:
-        if self._events.qsize() - self._waiting < EVENTS_MAX:
+    def _emit(self, event: Connected | Disconnected) -> None:
+        if self._events.qsize() - self._queued < EVENTS_MAX:
             self._events.put_nowait(event)
         else:
             self.counters["forgotten"] += 1
 
     def _receive(self, connection: Connection, received: Received) -> bool:
-        """Queue a message; return whether the broker keeps to what it may send."""
-        self._welcome(connection)
+        """Queue a message; return False if the broker exceeds its receive quota."""
+        self._mark_connected(connection)
         settings, size = self._settings, len(received.message.payload)
-        full = self._held + size > settings.packet_max * settings.queue_max
-        if full or self._waiting >= (
+        full = self._queued_bytes + size > settings.packet_max * settings.queue_max
+        if full or self._queued >= (
             WAITING_MAX if received.qos else settings.queue_max
         ):
             self.counters["overflow"] += 1
             return received.qos == 0
-        self._waiting += 1
-        self._held += size
+        self._queued += 1
+        self._queued_bytes += size
         self._drained.clear()
         self._events.put_nowait((connection, received))
         return True
 
-    def _over(self) -> StopAsyncIteration:
-        self._events.put_nowait(None)  # for whoever asks again
+    def _end_iteration(self) -> StopAsyncIteration:
+        self._events.put_nowait(None)  # for later calls
         if self._task is not None and not self._task.cancelled():
-            self._task.result()  # a defect of ours must not pass for the end
+            self._task.result()  # re-raise a bug rather than end silently
         return StopAsyncIteration()

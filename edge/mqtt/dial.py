@@ -1,8 +1,8 @@
-"""Open a TCP and TLS connection from asyncio and hand out the plain socket.
+"""Opens a TCP or TLS connection with asyncio, and returns the raw socket.
 
-asyncio's streams keep their socket to themselves, and `edge.mqtt.client` must give paho
-one. Nothing blocks the event loop, each step has a deadline, and the caller's judge
-sees the peer's certificate before a byte of ours is sent.
+asyncio's streams do not expose their socket, but paho needs one. Nothing blocks the
+event loop, each step has a timeout, and the caller's certificate check runs before any
+data is sent.
 """
 
 import asyncio
@@ -16,34 +16,34 @@ from typing import NamedTuple
 
 from edge.errors import EdgeError, TrustError, Unreachable
 
-# Data the peer's kernel does not confirm for so long means the path is gone; at 20 %
-# loss TCP still gets through in well under ten seconds.
+# Data that stays unacknowledged this long means that the path is dead; even at 20 %
+# loss, TCP gets through in well under ten seconds.
 UNCONFIRMED_FOR = 30.0
 MILLISECONDS = 1000
 
-# Sees what `ssl.SSLSocket.getpeercert` returned; raises `TrustError`.
+# Takes the result of `ssl.SSLSocket.getpeercert`; may raise `TrustError`.
 Judge = Callable[[Mapping[str, object]], None]
 _Address = tuple[str, int] | tuple[str, int, int, int] | tuple[int, bytes]
-_Found = tuple[socket.AddressFamily, _Address]
+_Resolved = tuple[socket.AddressFamily, _Address]
 
 
 class Way(NamedTuple):
-    """Where to connect: an address and a port."""
+    """The host and port to connect to, with optional routing."""
 
     host: str
     port: int
     mark: int = 0
-    """What the kernel knows the connection by, 0 for nothing."""
+    """The firewall mark (SO_MARK) of the connection; 0 for none."""
     route: Callable[[str, int], tuple[str, int]] | None = None
     """Maps each resolved address to the one to connect to, or raises `TrustError`."""
 
 
 class LimitedSocket:
-    """A non-blocking socket that refuses to read more than ``read_max`` at once.
+    """A non-blocking socket that refuses reads larger than ``read_max``.
 
-    paho asks for the whole rest of a packet in one call, so this is the place where
-    a packet is too large, before any memory is given to it. ``failure`` keeps the
-    system's words for the end of the connection, ``moved`` counts bytes both ways.
+    paho reads the rest of a packet in one call, so an oversized packet is rejected here
+    before memory is allocated for it. ``failure`` holds the reason the connection
+    ended, and ``bytes_moved`` counts both directions.
     """
 
     def __init__(self, inner: socket.socket, *, read_max: int) -> None:
@@ -53,7 +53,7 @@ class LimitedSocket:
         self.moved = 0
 
     def recv(self, size: int, /) -> bytes:
-        """Return up to ``size`` bytes; raise `ConnectionError` for too large a wish."""
+        """Receive up to ``size`` bytes; raise `ConnectionError` if that is too many."""
         if size > self._read_max:
             self.failure = f"a packet of {size} bytes, {self._read_max} are allowed"
             raise ConnectionError(self.failure)
@@ -68,7 +68,7 @@ class LimitedSocket:
         return content
 
     def send(self, content: bytes | bytearray, /) -> int:
-        """Send what fits; the same errors as a socket."""
+        """Send as much as fits; raises the same errors as a socket."""
         sent = self._inner.send(content)
         self.moved += sent
         return sent
@@ -82,16 +82,16 @@ class LimitedSocket:
         return self._inner.fileno()
 
     def setblocking(self, flag: bool, /) -> None:
-        """Stay as we are: asyncio needs the socket not to block."""
+        """Do nothing: asyncio needs the socket to stay non-blocking."""
 
     def close(self) -> None:
-        """Close the socket; closing twice is fine."""
+        """Close the socket; this is idempotent."""
         self._inner.close()
 
 
 async def open_socket(
     host: str,
-    at: "Way",
+    target: "Way",
     *,
     tls: ssl.SSLContext | None,
     judge: Judge | None,
@@ -99,41 +99,41 @@ async def open_socket(
 ) -> socket.socket:
     """Return a connected, non-blocking socket with Nagle's algorithm off.
 
-    ``at`` is where to connect, ``host`` who has to be at the other end: between them
-    somebody may pass us on. Tries every address; each, and the name, gets ``within``
-    seconds. Raises `Unreachable`, and `TrustError` when somebody answered who is not
-    trusted.
+    ``target`` is where to connect, possibly a proxy, and ``host`` is the name that the
+    certificate must match. Every address is tried; each attempt, and the DNS lookup,
+    gets ``within`` seconds. Raises `Unreachable`, or `TrustError` for an untrusted
+    server.
     """
-    place = f"{at.host}:{at.port}"
-    last: EdgeError = Unreachable(f"cannot resolve {at.host}: no address")
-    for family, address in await resolve(at, within):
+    endpoint = f"{target.host}:{target.port}"
+    last_error: EdgeError = Unreachable(f"cannot resolve {target.host}: no address")
+    for family, address in await resolve(target, within):
         try:
             async with asyncio.timeout(within):
-                plain = _marked(socket.socket(family, socket.SOCK_STREAM), at.mark)
+                plain = _marked(socket.socket(family, socket.SOCK_STREAM), target.mark)
                 return await _open(plain, address, host, tls, judge)
         except TimeoutError:
-            problem = f"cannot connect to {place}: no answer in {within:g} s"
-            last = Unreachable(problem)
+            problem = f"cannot connect to {endpoint}: no response in {within:g} s"
+            last_error = Unreachable(problem)
         except ssl.SSLCertVerificationError as error:
-            problem = f"cannot trust {place}: {error.verify_message}"
-            last = TrustError("certificate-chain", problem)
+            problem = f"cannot trust {endpoint}: {error.verify_message}"
+            last_error = TrustError("certificate-chain", problem)
         except (OSError, ValueError) as error:
-            last = Unreachable(f"cannot connect to {place}: {error}")
-    raise last
+            last_error = Unreachable(f"cannot connect to {endpoint}: {error}")
+    raise last_error
 
 
-def own_address(opened: socket.socket) -> str:
-    """Return this machine's address on a connection, "" if that is no network's."""
-    name = opened.getsockname()
+def own_address(sock: socket.socket) -> str:
+    """Return a socket's local IP address, or "" if it is not an IP socket."""
+    name = sock.getsockname()
     return str(name[0]) if isinstance(name, tuple) else ""
 
 
-async def resolve(at: Way, within: float) -> list[_Found]:
+async def resolve(at: Way, within: float) -> list[_Resolved]:
     """Return the addresses to try; raise `TrustError` if ``at.route`` denies all."""
     resolved = await _resolve(at.host, at.port, within)
     if at.route is None:
         return resolved
-    allowed: list[_Found] = []
+    allowed: list[_Resolved] = []
     denials = []
     for family, address in resolved:
         original = (str(address[0]), at.port)
@@ -151,45 +151,45 @@ async def resolve(at: Way, within: float) -> list[_Found]:
     return allowed
 
 
-async def _resolve(host: str, port: int, within: float) -> list[_Found]:
+async def _resolve(host: str, port: int, within: float) -> list[_Resolved]:
     try:  # an address needs no resolver and no thread
         return _look_up(host, port, socket.AI_NUMERICHOST)
     except (OSError, ValueError):
         try:
             async with asyncio.timeout(within):
-                return await _ask_names(host, port)
+                return await _resolve_in_thread(host, port)
         except TimeoutError as error:
-            problem = f"cannot resolve {host}: the DNS server is silent"
+            problem = f"cannot resolve {host}: the DNS server does not respond"
             raise Unreachable(problem) from error
         except (OSError, ValueError) as error:
             raise Unreachable(f"cannot resolve {host}: {error}") from error
 
 
-async def _ask_names(host: str, port: int) -> list[_Found]:
-    """Ask in a thread of its own: a silent server holds asyncio's up, and their end.
+async def _resolve_in_thread(host: str, port: int) -> list[_Resolved]:
+    """Resolve in a daemon thread: asyncio's pool would block shutdown on a hung DNS.
 
-    A daemon that is to restart would wait for it, and its leases run out meanwhile.
+    A restarting daemon would wait for that, and its leases would expire meanwhile.
     """
     loop = asyncio.get_running_loop()
-    answer: asyncio.Future[list[_Found]] = loop.create_future()
+    result: asyncio.Future[list[_Resolved]] = loop.create_future()
 
-    def ask() -> None:
+    def look_up() -> None:
         try:
-            found = _look_up(host, port, 0)
+            addresses = _look_up(host, port, 0)
         except (OSError, ValueError) as error:
-            deliver = partial(answer.set_exception, error)
+            deliver = partial(result.set_exception, error)
         else:
-            deliver = partial(answer.set_result, found)
-        with suppress(RuntimeError):  # the loop is closed: nobody waits any more
-            loop.call_soon_threadsafe(lambda: answer.done() or deliver())
+            deliver = partial(result.set_result, addresses)
+        with suppress(RuntimeError):  # the loop is closed
+            loop.call_soon_threadsafe(lambda: result.done() or deliver())
 
-    Thread(target=ask, name="names", daemon=True).start()
-    return await answer
+    Thread(target=look_up, name="names", daemon=True).start()
+    return await result
 
 
-def _look_up(host: str, port: int, flags: int) -> list[_Found]:
-    found = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM, flags=flags)
-    return [(family, address) for family, _, _, _, address in found]
+def _look_up(host: str, port: int, flags: int) -> list[_Resolved]:
+    records = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM, flags=flags)
+    return [(family, address) for family, _, _, _, address in records]
 
 
 def _marked(plain: socket.socket, mark: int) -> socket.socket:
@@ -207,7 +207,7 @@ async def _open(
     address: _Address,
     host: str,
     tls: ssl.SSLContext | None,
-    judge: Judge | None,
+    check_certificate: Judge | None,
 ) -> socket.socket:
     opened: socket.socket = plain
     try:
@@ -220,9 +220,9 @@ async def _open(
             opened = secured = tls.wrap_socket(
                 plain, server_hostname=host, do_handshake_on_connect=False
             )
-            await _shake_hands(secured)
-            if judge is not None:
-                judge(secured.getpeercert() or {})
+            await _handshake(secured)
+            if check_certificate is not None:
+                check_certificate(secured.getpeercert() or {})
     except BaseException:
         opened.close()
         plain.close()
@@ -230,7 +230,7 @@ async def _open(
     return opened
 
 
-async def _shake_hands(secured: ssl.SSLSocket) -> None:
+async def _handshake(secured: ssl.SSLSocket) -> None:
     loop = asyncio.get_running_loop()
     while True:
         try:
@@ -244,7 +244,7 @@ async def _shake_hands(secured: ssl.SSLSocket) -> None:
 
 
 async def readable(sock: socket.socket) -> None:
-    """Return when a socket has something to be taken."""
+    """Wait until a socket is readable."""
     loop = asyncio.get_running_loop()
     await _ready(sock, loop.add_reader, loop.remove_reader)
 

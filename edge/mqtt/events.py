@@ -1,7 +1,7 @@
-"""What a program hears from a broker, and what becomes of a publish: plain data.
+"""The events that the MQTT client emits, and the outcome of a publish.
 
-Apart from `edge.mqtt.client`, so that pure code and fakes can speak of messages without
-loading paho (4.6 MiB).
+They are separate from `edge.mqtt.client`, so that pure code and fakes can use them
+without loading paho (4.6 MiB).
 """
 
 from enum import Enum
@@ -15,25 +15,25 @@ TOO_OLD = (
 
 
 class Connected(Struct, frozen=True, kw_only=True):
-    """The broker accepted us; subscriptions are on their way."""
+    """The broker accepted the connection; subscriptions are being sent."""
 
     session_present: bool
 
 
 class Disconnected(Struct, frozen=True, kw_only=True):
-    """The connection ended, or could not be made for a new reason."""
+    """The connection ended, or an attempt failed for a new reason."""
 
     reason: str
     is_refusal: bool = False
-    """Someone said no (a certificate, the broker's rules): trying again alone will
-    not help. False when nobody answered."""
+    """Whether a certificate or the broker's rules caused it, so that a retry alone will
+    not help. False if there was no response."""
     is_takeover: bool = False
-    """Another client came with our name: two machines hold one key, or the hub
-    evicts us."""
+    """Whether another client connected with the same id: two machines share a key, or
+    the hub is evicting this one."""
 
 
 class Message(Struct, frozen=True, kw_only=True):
-    """What a subscription brought; ``retain`` says it was stored before."""
+    """A received MQTT message; ``retain`` is set if it was a retained one."""
 
     topic: str
     payload: bytes
@@ -44,14 +44,14 @@ Event = Connected | Disconnected | Message
 
 
 class Delivery(Enum):
-    """What became of a publish; true in a condition only when it was accepted."""
+    """The outcome of a publish; only `ACCEPTED` is truthy."""
 
     ACCEPTED = "accepted"
     """The broker has it (QoS 1), or this machine's network stack does (QoS 0)."""
     OFFLINE = "offline"
-    """Nobody is known to have it: keep it and publish it again."""
+    """Delivery is unconfirmed: keep the message and publish it again."""
     REFUSED = "refused"
-    """The broker will not take it, now or later: too large, or against its rules."""
+    """The broker will never accept it: it is too large, or not permitted."""
 
     def __bool__(self) -> bool:
         return self is Delivery.ACCEPTED

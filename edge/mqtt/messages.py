@@ -1,4 +1,4 @@
-"""What is said in plain JSON at a topic of its own; figures are `edge.telemetry`'s."""
+"""Unsigned JSON messages on MQTT topics; for metrics see `edge.telemetry`."""
 
 from typing import Annotated, Literal
 
@@ -8,31 +8,29 @@ State = Literal["online", "offline"]
 
 
 class NodeStatus(Struct, frozen=True):
-    """Whether a device is connected: a hint, told by itself or by its last will."""
+    """Whether a device is connected: a hint from the device or its last will."""
 
     state: State
 
 
 class Question(Struct, frozen=True, omit_defaults=True):
-    """What a hub asks a device for."""
+    """A hub's request to a device for documents that the hub has lost."""
 
     streams: Annotated[
-        tuple[str, ...], Meta(description="what a restored hub lost, at most 256")
+        tuple[str, ...], Meta(description="streams a restored hub lost, at most 256")
     ]
     behind: Annotated[
         int,
-        Meta(
-            description="for a restored device: the start that it has to go on behind"
-        ),
+        Meta(description="for a restored device: the boot count that it must exceed"),
     ] = 0
     schema: Annotated[
-        int, Meta(description="as at fleet/reads, which a broker may not have kept")
+        int, Meta(description="as in fleet/reads, which a broker may have lost")
     ] = 0
-    hub: Annotated[int, Meta(description="as at fleet/reads")] = 0
+    hub: Annotated[int, Meta(description="as in fleet/reads")] = 0
 
 
 class Versions(Struct, frozen=True):
-    """Which edge-node a device runs, and which there is."""
+    """A device's installed edge-node version, and the latest available one."""
 
     installed_version: str | None
     latest_version: str

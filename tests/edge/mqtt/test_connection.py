@@ -110,7 +110,7 @@ async def test_a_broker_that_never_welcomes_is_left():
     """A port that swallows CONNECT must not hold a device for ever."""
     line = joined(SETTINGS)
     assert await line.connection.greet() is None
-    assert "no answer in 0.3 s" in await until_ended(line)
+    assert "no response in 0.3 s" in await until_ended(line)
     line.theirs.close()
 
 
@@ -161,7 +161,7 @@ async def test_a_publish_without_an_answer_ends_the_connection(line):
     """A broker that hangs is as good as gone; the caller keeps the message."""
     verdict = await line.connection.publish("t", b"x", 1, retain=False)
     assert verdict is Delivery.OFFLINE
-    assert "no answer" in await until_ended(line)
+    assert "no response" in await until_ended(line)
 
 
 async def test_a_slow_answer_is_not_a_missing_one(line):
@@ -262,7 +262,7 @@ async def test_a_message_is_acknowledged_when_the_consumer_says_so(line):
 async def test_more_messages_than_allowed_end_the_connection(line):
     """The receive maximum is a promise; who breaks it is not served."""
     line.theirs.send(b"".join(publish(b"", packet=n) for n in range(1, 60)))
-    assert "more than it may" in await until_ended(line)
+    assert "more messages than allowed" in await until_ended(line)
     assert len(line.received) == 10
 
 
@@ -271,7 +271,7 @@ async def test_a_message_before_the_welcome_ends_the_connection():
     line = joined(SETTINGS)
     line.theirs.send(publish(b"early"))
     assert await line.connection.greet() is None
-    assert "more than it may" in await until_ended(line)
+    assert "more messages than allowed" in await until_ended(line)
     assert line.received == []
     line.theirs.close()
 
@@ -279,7 +279,7 @@ async def test_a_message_before_the_welcome_ends_the_connection():
 async def test_quality_of_service_2_ends_the_connection(line):
     """Nobody asked for it, and its halves would pile up."""
     line.theirs.send(publish(b"", qos=2))
-    assert "nobody asked for" in await until_ended(line)
+    assert "unrequested packets" in await until_ended(line)
 
 
 async def test_a_packet_over_the_limit_ends_the_connection_unread(line):
@@ -303,7 +303,7 @@ async def test_pings_nobody_reads_the_answers_of_end_the_connection(line):
             await asyncio.sleep(0)
         if line.connection.ended.done():
             break
-    assert "nobody asked for" in await until_ended(line)
+    assert "unrequested packets" in await until_ended(line)
 
 
 async def test_a_takeover_is_named(line):
@@ -325,7 +325,7 @@ async def test_leaving_says_what_becomes_of_the_will(will, goodbye):
     line.heard()
     await line.connection.leave(with_will=True)
     assert line.heard().hex() == goodbye
-    assert "we left" in await until_ended(line)
+    assert "closed by this client" in await until_ended(line)
     line.theirs.close()
 
 

@@ -106,7 +106,7 @@ async def test_a_peer_without_tls_is_unreachable():
 
 async def test_a_silent_peer_costs_the_deadline_and_no_more():
     """A port that accepts and says nothing must not hang the daemon."""
-    refused = pytest.raises(Unreachable, match=r"no answer in 0\.05 s")
+    refused = pytest.raises(Unreachable, match=r"no response in 0\.05 s")
     with socket.create_server(("127.0.0.1", 0)) as silent, refused:
         await opened(silent.getsockname()[1], tls.client_context(CA_PEM), within=0.05)
 
