@@ -1,8 +1,9 @@
-"""Open this to change which device gets what: placement, which explains itself.
+"""The scheduler: assigns replicas to devices, and explains any that do not fit.
 
-Used by the hub (to decide), by edgectl (to plan) and by nodes (to check what they are
-given). Promises: every slot is placed or explained, never both; what runs stays where
-it is while it may; the answer does not depend on the order of the question.
+The hub uses it to decide, edgectl to plan, and nodes to check their assignments. It
+guarantees that every replica slot is either placed or explained, never both; that a
+running replica stays where it is while allowed; and that the result does not depend on
+the order of the input.
 """
 
 from edge.placement.assignment import (

@@ -1,15 +1,15 @@
-"""Give every slot of every deployment a device, or a reason for each device.
+"""The scheduling algorithm: each replica slot gets a device, or a reason per device.
 
-1. What is not asked about keeps what it holds.
-2. What is in its place stays, as long as the filters let it; what was not changed
-   comes first, so a new version never pushes out a stranger.
-3. `every` workloads take their devices, then sites theirs, then replicas spread over
-   the rest. A replica that has data somewhere goes there (`edge.placement.locality`).
-   With ``failover = "none"`` it goes nowhere else, and a drain does not move it.
-4. Jobs that share a volume with a service are placed last, beside that service.
-5. What found no place is explained, against the fleet as it is after all that.
+1. Deployments outside the request keep their resources.
+2. Placed replicas stay while the filters allow it. Unchanged ones go first, so a new
+   revision never evicts another workload.
+3. Per-device (`every`) workloads are placed, then per-site ones, then numbered replicas
+   are spread out. A replica goes where its data is (`edge.placement.locality`). With
+   ``failover = "none"`` it goes nowhere else, and a drain does not move it.
+4. Jobs that share a volume with a service are placed last, next to that service.
+5. Unplaced slots are explained against the resulting state of the fleet.
 
-Running it again on its own answer changes nothing, and neither does a new device.
+Rerunning it on its own result changes nothing, and neither does adding a device.
 """
 
 from collections import Counter
@@ -40,7 +40,7 @@ from edge.placement.views import Held, Load, NodeView
 
 
 class Unplaced(msgspec.Struct, frozen=True, kw_only=True):
-    """A slot without a place, and why not on each device it might have had."""
+    """An unschedulable replica slot, with the reason for each candidate device."""
 
     slot: Slot
     reasons: Mapping[NodeName, str]
@@ -49,7 +49,7 @@ class Unplaced(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Unmatched(msgspec.Struct, frozen=True, kw_only=True):
-    """An `every` workload that no device or site is meant for: it has no slots."""
+    """An `every` workload that matches no device or site, and so has no slots."""
 
     deployment: str
     workload: str
@@ -57,7 +57,7 @@ class Unmatched(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Placement(msgspec.Struct, frozen=True, kw_only=True):
-    """The answer: a device for a slot, or reasons."""
+    """The scheduler's result: a device for each replica slot, or reasons."""
 
     places: Mapping[Slot, NodeName]
     unplaced: tuple[Unplaced, ...] = ()
@@ -70,9 +70,9 @@ Nodes = Mapping[NodeName, NodeView]
 
 
 class _Group(msgspec.Struct, frozen=True, kw_only=True):
-    """The slots of one workload, each with the devices that it is for.
+    """The slots of one workload, each with its candidate devices.
 
-    They stand for those of all workloads that share a device with it.
+    They also represent the slots of all workloads that are co-located with it.
     """
 
     ask: Ask
@@ -89,12 +89,12 @@ class _Group(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def order(self) -> int:
-        """Return when its slots take their places: who has the least choice first."""
+        """Return the placement priority: slots with the fewest candidates go first."""
         return "@~.".index(slot_kinds.mark(self.ask.workload))
 
 
 class _Fleet(msgspec.Struct, frozen=True, kw_only=True):
-    """The devices by name, what is promised on each, and what stood before."""
+    """The scheduler's working state: devices, reservations and previous placements."""
 
     nodes: Mapping[NodeName, NodeView]
     loads: Mapping[NodeName, Load]
@@ -112,27 +112,27 @@ class _Fleet(msgspec.Struct, frozen=True, kw_only=True):
         slots = (slot for group in groups for slot in group.slots)
         return {self.places[slot] for slot in slots if slot in self.places}
 
-    def place(self, slot: Slot, ask: Ask, name: NodeName) -> None:
-        self.loads[name].add(slot, ask.workload)
+    def place(self, slot: Slot, request: Ask, name: NodeName) -> None:
+        self.loads[name].add(slot, request.workload)
         self.places[slot] = name
-        for each in ask.beside:  # rarely any, and there may be 100,000 slots
+        for each in request.beside:  # rarely any, and there may be 100,000 slots
             sibling = together.sibling(slot, each)
             self.loads[name].add(sibling, each.workload)
             self.places[sibling] = name
 
-    def settle(self, ask: Ask, found: Mapping[Slot, NodeName]) -> None:
-        """Note places that the loads know of already."""
-        self.places.update(found)
-        for slot, name in found.items() if ask.beside else ():
+    def settle(self, ask: Ask, places: Mapping[Slot, NodeName]) -> None:
+        """Record placements that were already added to the loads."""
+        self.places.update(places)
+        for slot, name in places.items() if ask.beside else ():
             self.places.update((each, name) for each, _ in together.slots(ask, slot))
 
     def had(self, slot: Slot, ask: Ask) -> NodeName | None:
-        """Return where a slot is, and most of what shares a device with it."""
+        """Return the device that has this slot, or most of its co-located slots."""
         if not ask.beside:
             held = self.current.get(slot)
             return held.node if held else None
-        found = [self.current.get(each) for each, _ in together.slots(ask, slot)]
-        nodes = Counter(each.node for each in found if each)
+        previous = [self.current.get(each) for each, _ in together.slots(ask, slot)]
+        nodes = Counter(each.node for each in previous if each)
         return max(nodes, key=lambda name: (nodes[name], name), default=None)
 
     def reason(self, ask: Ask, name: NodeName) -> str | None:
@@ -144,17 +144,17 @@ def assign(
     nodes: Iterable[NodeView],
     current: Mapping[Slot, Held],
 ) -> Placement:
-    """Return where each slot of ``requests`` belongs among ``nodes``.
+    """Schedule the replica slots of ``requests`` on ``nodes``.
 
-    ``current`` is where slots are now, those of deployments outside ``requests``
-    included: they keep what they hold and are no part of the answer. A slot that is
-    asked for no longer (fewer replicas, a label gone) holds nothing.
+    ``current`` is the present placement. Deployments in it that are not in ``requests``
+    keep their resources and are not part of the result. A slot that is no longer
+    requested (fewer replicas, a removed label) reserves nothing.
     """
     by_name = {node.name: node for node in sorted(nodes, key=lambda node: node.name)}
     loads = {name: Load() for name in by_name}
-    asked = sorted(requests, key=lambda request: request.name)
-    groups = list(_groups(asked, by_name))
-    names = {each.name: {one.name for one in each.workloads} for each in asked}
+    ordered = sorted(requests, key=lambda request: request.name)
+    groups = list(_groups(ordered, by_name))
+    names = {each.name: {one.name for one in each.workloads} for each in ordered}
     fleet = _Fleet(
         nodes=by_name,
         loads=loads,
@@ -162,7 +162,7 @@ def assign(
         data=VolumeIndex(by_name, current, names),
         groups={(e.ask.deployment, e.ask.workload.name): e for e in groups},
     )
-    _leave_others(fleet, set(names))
+    _reserve_for_others(fleet, set(names))
     _place(fleet, [group for group in groups if not group.is_follower])
     _place_followers(fleet, [group for group in groups if group.is_follower])
     return Placement(
@@ -178,12 +178,12 @@ def _groups(
     newest = schemas.newest()
     has_old = any(0 < node.schema < newest for node in nodes.values())
     for request in requests:
-        # Most fleets are of one release, and looking into every workload takes time.
-        asked: tuple[msgspec.Struct, ...] = request.workloads
+        # Most fleets run one release, and inspecting every workload is slow.
+        parts: tuple[msgspec.Struct, ...] = request.workloads
         if isinstance(request, msgspec.Struct):
-            asked = (request,)
-        found = map(schemas.needed, asked if has_old else ())
-        needs = max(found, default=(schemas.FIRST, ""))
+            parts = (request,)
+        required = map(schemas.needed, parts if has_old else ())
+        needs = max(required, default=(schemas.FIRST, ""))
         for workload in sorted(request.workloads, key=lambda workload: workload.name):
             if together.company(request, workload)[:1] == (workload,):
                 ask = together.ask(request, workload, needs)
@@ -206,13 +206,13 @@ def _slots(ask: Ask, nodes: Nodes) -> Mapping[Slot, Nodes]:
             return {
                 node_slot(deployment, workload.name, name): {name: node}
                 for name, node in nodes.items()
-                if not _limit(ask, node)
+                if not _ineligibility(ask, node)
             }
         case "~":
             return {
-                site_slot(deployment, workload.name, site): found
-                for site, found in _sites(nodes).items()
-                if any(node.ready for node in found.values())
+                site_slot(deployment, workload.name, site): site_nodes
+                for site, site_nodes in _sites(nodes).items()
+                if any(node.ready for node in site_nodes.values())
                 and all(
                     not each.workload.sites or site in each.workload.sites
                     for each in (ask, *ask.beside)
@@ -225,38 +225,38 @@ def _slots(ask: Ask, nodes: Nodes) -> Mapping[Slot, Nodes]:
             }
 
 
-def _limit(ask: Ask, node: NodeView) -> str | None:
-    """Return why operators do not mean a device for this, or what comes along."""
+def _ineligibility(ask: Ask, node: NodeView) -> str | None:
+    """Return why the constraints of a replica or its group exclude a device."""
     why = filters.eligible(ask.workload, site=node.site, labels=node.labels)
     if why or not ask.beside:
         return why
-    return next(filter(None, (_limit(each, node) for each in ask.beside)), None)
+    return next(filter(None, (_ineligibility(each, node) for each in ask.beside)), None)
 
 
 def _sites(nodes: Nodes) -> dict[str, dict[NodeName, NodeView]]:
-    """Return the devices of each site; one that no operator placed is at none."""
-    found: dict[str, dict[NodeName, NodeView]] = {}
+    """Group devices by site, leaving out those that have none."""
+    sites: dict[str, dict[NodeName, NodeView]] = {}
     for name, node in nodes.items():
         if node.site:
-            found.setdefault(node.site, {})[name] = node
-    return dict(sorted(found.items()))
+            sites.setdefault(node.site, {})[name] = node
+    return dict(sorted(sites.items()))
 
 
-def _leave_others(fleet: _Fleet, asked: set[str]) -> None:
+def _reserve_for_others(fleet: _Fleet, requested: set[str]) -> None:
     for slot, held in sorted(fleet.current.items()):
-        is_other = deployment_of(slot) not in asked
+        is_other = deployment_of(slot) not in requested
         if is_other and held.node in fleet.loads:
             fleet.loads[held.node].add(slot, held.workload)
 
 
 def _place(fleet: _Fleet, groups: list[_Group]) -> None:
-    _keep(fleet, groups)
+    _keep_in_place(fleet, groups)
     for group in sorted(groups, key=lambda group: group.order):
         _fill(fleet, group)
 
 
 def _place_followers(fleet: _Fleet, groups: list[_Group]) -> None:
-    """Place jobs beside their services; by their data where no service is placed."""
+    """Place jobs next to their services, or by their data if no service is placed."""
     for group in groups:
         ask = group.ask
         services = volumes.followed_services(group.sharers, ask.workload)
@@ -268,7 +268,7 @@ def _place_followers(fleet: _Fleet, groups: list[_Group]) -> None:
         }
         alone = {s: nodes for s, nodes in group.slots.items() if s not in beside}
         tied = _Group(ask=_tied(ask), slots=beside)
-        _keep(fleet, [tied])
+        _keep_in_place(fleet, [tied])
         names = few(each.name for each in services)
         for slot in [slot for slot in beside if slot not in fleet.places]:
             here = [fleet.places[each] for each in beside if each in fleet.places]
@@ -282,18 +282,18 @@ def _place_followers(fleet: _Fleet, groups: list[_Group]) -> None:
         _place(fleet, [replace(group, slots=alone)])
 
 
-def _keep(fleet: _Fleet, groups: list[_Group]) -> None:
-    """Leave in place what may stay, changed replicas last."""
+def _keep_in_place(fleet: _Fleet, groups: list[_Group]) -> None:
+    """Keep replicas on their devices where allowed, changed replicas last."""
     staying = [
         (_is_changed(ask), slot, name, ask)
         for group in groups
         for slot, nodes in group.slots.items()
         if (name := fleet.had(slot, group.ask)) and name in nodes
-        for ask in [_stay(fleet, group.ask, slot, name)]
+        for ask in [_with_previous(fleet, group.ask, slot, name)]
     ]
     for _, slot, name, ask in sorted(staying, key=lambda each: each[:2]):
         if fleet.nodes[name].scheduling == "drained" and _holds_data(fleet, ask, slot):
-            ask = _tied(ask)  # noqa: PLW2901 - the same question, with one more fact
+            ask = _tied(ask)  # noqa: PLW2901 - the same request, now tied
         if not _is_moved(fleet, ask, slot, name) and not fleet.reason(ask, name):
             fleet.place(slot, ask, name)
 
@@ -303,8 +303,8 @@ def _is_moved(fleet: _Fleet, ask: Ask, slot: Slot, name: NodeName) -> bool:
     target = locality.requested_move(ask, slot)
     if target is None or target == name or target not in fleet.nodes:
         return False
-    anew = fleet.groups[ask.deployment, ask.workload.name].ask
-    return fleet.reason(anew, target) is None
+    fresh = fleet.groups[ask.deployment, ask.workload.name].ask
+    return fleet.reason(fresh, target) is None
 
 
 def _holds_data(fleet: _Fleet, ask: Ask, slot: Slot) -> bool:
@@ -326,24 +326,24 @@ def _is_changed(ask: Ask) -> bool:
     return ask.was != ask.workload or any(map(_is_changed, ask.beside))
 
 
-def _stay(fleet: _Fleet, ask: Ask, slot: Slot, name: NodeName) -> Ask:
-    """Return a question with what there is on the device already."""
+def _with_previous(fleet: _Fleet, ask: Ask, slot: Slot, name: NodeName) -> Ask:
+    """Return the request with `Ask.was` set to what the device runs already."""
     if not ask.beside:
         held = fleet.current.get(slot)
         if held is None or held.node != name:
             return ask
         return replace(ask, was=held.workload)
-    one, *others = (
-        replace(asked, was=was.workload)
+    first, *others = (
+        replace(member, was=was.workload)
         if (was := fleet.current.get(each)) and was.node == name
-        else asked
-        for each, asked in together.slots(ask, slot)
+        else member
+        for each, member in together.slots(ask, slot)
     )
-    return replace(one, beside=tuple(others))
+    return replace(first, beside=tuple(others))
 
 
 def _fill(fleet: _Fleet, group: _Group) -> None:
-    """Find places for the slots of a workload that have none yet."""
+    """Place the slots of a workload that have no device yet."""
     ask, new = group.ask, [slot for slot in group.slots if slot not in fleet.places]
     if not new:
         return
@@ -368,13 +368,13 @@ def _fill_among(
     nodes: Nodes,
     shared: Collection[NodeName],
 ) -> None:
-    """Place slots that choose among the same devices: by their data, or spread out."""
+    """Place slots with the same candidate devices: by their data, else spread out."""
     ask, new = group.ask, [slot for slot in slots if slot not in fleet.places]
     occupied = {fleet.places[slot] for slot in slots if slot in fleet.places}
     located = fleet.data.locate(ask, new, nodes, occupied=occupied, shared=shared)
     for slot, location in located.items():
         _place_at_data(fleet, ask, slot, location)
-    # Devices on which its jobs can run too come first.
+    # Prefer devices that can also run its jobs.
     for candidates in (_fit_for_jobs(group, nodes), nodes):
         new = [s for s in new if s not in fleet.places and s not in fleet.blocked]
         if new and candidates:
@@ -393,7 +393,7 @@ def _place_at_data(
     if why is None:
         fleet.place(slot, ask, name)
     elif is_fixed and location.is_required:
-        ask = _stay(fleet, ask, slot, name)
+        ask = _with_previous(fleet, ask, slot, name)
         why = fleet.reason(_tied(ask) if ask.stays else ask, name) or why
         is_away = not ask.stays and filters.unavailable(ask, fleet.nodes[name])
         fleet.blocked[slot] = Unplaced(
@@ -416,7 +416,7 @@ def _fit_for_jobs(group: _Group, nodes: Nodes) -> Nodes:
 
 
 def _unplaced(fleet: _Fleet, group: _Group) -> Iterator[Unplaced]:
-    """Yield what found no place; numbered slots of a workload share their reasons."""
+    """Yield the unschedulable slots; a workload's numbered slots share reasons."""
     missing = [slot for slot in group.slots if slot not in fleet.places]
     if not missing:
         return
@@ -425,7 +425,7 @@ def _unplaced(fleet: _Fleet, group: _Group) -> Iterator[Unplaced]:
     for slot in missing:
         names, ask = group.slots[slot], group.ask
         if slot_kinds.is_bound(ask.workload):
-            ask = _stay(fleet, ask, slot, *names)
+            ask = _with_previous(fleet, ask, slot, *names)
         reasons = shared if is_shared else _reasons(fleet, ask, names)
         for each, _ in together.slots(ask, slot):
             blocked = fleet.blocked.get(slot) or Unplaced(slot=slot, reasons=reasons)
@@ -444,7 +444,8 @@ def _unmatched(
     for group in groups:
         if group.ask.workload.every and not group.slots:
             reasons = {
-                name: _limit(group.ask, node) or "" for name, node in nodes.items()
+                name: _ineligibility(group.ask, node) or ""
+                for name, node in nodes.items()
             }
             for each in (group.ask, *group.ask.beside):
                 yield Unmatched(
@@ -457,24 +458,24 @@ def _unmatched(
 def held(
     requests: Iterable[Request], places: Mapping[Slot, NodeName]
 ) -> dict[Slot, Held]:
-    """Return ``places`` as the ``current`` of a next `assign`.
+    """Convert ``places`` into the ``current`` argument for the next `assign`.
 
-    Places whose workload is not in ``requests`` are left out.
+    Slots whose workload is not in ``requests`` are left out.
     """
     workloads = {
         f"{request.name}/{workload.name}": workload
         for request in requests
         for workload in request.workloads
     }
-    found: dict[Slot, Held] = {}
+    current: dict[Slot, Held] = {}
     for slot, name in places.items():
         if workload := workloads.get(f"{deployment_of(slot)}/{workload_of(slot)}"):
-            found[slot] = Held(node=name, workload=workload)
-    return found
+            current[slot] = Held(node=name, workload=workload)
+    return current
 
 
 def explain(failure: Unplaced | Unmatched) -> str:
-    """Return why there is no place, as a sentence: reasons first, then devices."""
+    """Return a message on why a replica is unschedulable, grouped by reason."""
     match failure:
         case Unplaced(waits_for=str(node)):
             state = failure.reasons[NodeName(node)]

@@ -1,12 +1,12 @@
-"""Devices that a container is given: how they are written, and which machine has them.
+"""Device files (``/dev/…``) passed to containers: their syntax and availability.
 
-People write them as everywhere: ``/dev/ttyUSB0``, or with the name it has inside,
-``/dev/serial/by-id/usb-stick:/dev/ttyACM0``, and perhaps what may be done, ``:r``.
+The syntax is Docker's: ``/dev/ttyUSB0``, optionally with the path inside the container,
+``/dev/serial/by-id/usb-stick:/dev/ttyACM0``, and with permissions, ``:r``.
 
-A machine has hundreds of names in /dev. In its report it lists the few that people look
-for (`LISTED`), and of all others it tells a *mark*: three letters of a digest. Whoever
-asks for a name finds its mark among them. Of names that are not there, one in a
-thousand has a mark that is; then the device itself says that it lacks it.
+A machine has hundreds of names in /dev. Its report lists the commonly requested ones
+(`LISTED_PATTERN`), and gives a three-character hash (a *mark*) for each of the others.
+About one absent name in a thousand collides with a reported hash; the machine itself
+then reports that the file is missing.
 """
 
 import base64
@@ -25,72 +25,74 @@ EVERYWHERE = re.compile(
     r"/dev/(null|zero|full|u?random|kmsg|mem|port|console|ptmx|tty[0-9]*|vcs[au]?[0-9]*"
     r"|std(in|out|err))"
 )
-"""Names that the kernel gives every machine: nobody tells them."""
-MARK = 3  # letters of base64: 18 bits
+"""Names that every Linux machine has, and that are therefore not reported."""
+MARK = 3  # base64 characters: 18 bits
 MARKS_MAX = 1024
-"""Names that are told; more have only machines that nobody would call small."""
+"""The most hashes in a report; only large machines have more device files."""
 ALL = "*"
-"""Told instead of marks by a machine that has more names."""
+"""Reported instead of hashes by a machine with more than `HASHES_MAX` names."""
 ANY_ACCESS = "rwm"
-_WORD = re.compile(
+_ENTRY = re.compile(
     r"(?P<source>/.+?)(?::(?P<inside>/[^:]*))?(?::(?P<access>[rwm]{1,3}))?"
 )
 
 
 class Device(msgspec.Struct, frozen=True):
-    """A device, or a folder of them, as a manifest asks for it."""
+    """A device file, or a folder of them, that a manifest passes to a container."""
 
     source: str
-    """One of its names on the machine."""
+    """Its path on the host."""
     inside: str
-    """Its name in the container."""
+    """Its path in the container."""
     access: str
     """Letters as in ``docker run --device``: read, write, mknod."""
 
 
-def read(word: str) -> Device:
-    """Return what a word of ``devices`` asks for."""
-    match = _WORD.fullmatch(word)
+def read(entry: str) -> Device:
+    """Parse one entry of a workload's ``devices``."""
+    match = _ENTRY.fullmatch(entry)
     if match is None:
-        return Device(word, word, ANY_ACCESS)
+        return Device(entry, entry, ANY_ACCESS)
     source = match["source"]
     return Device(source, match["inside"] or source, match["access"] or ANY_ACCESS)
 
 
 def written(device: Device) -> str:
-    """Return the shortest word that asks for a device."""
+    """Return the shortest ``devices`` entry for a mapping."""
     inside = f":{device.inside}" if device.inside != device.source else ""
     access = f":{device.access}" if set(device.access) != set(ANY_ACCESS) else ""
     return f"{device.source}{inside}{access}"
 
 
 def marks(names: Iterable[str]) -> str:
-    """Return the marks of names, as a report tells them."""
-    told = sorted({_mark(each) for each in names})
-    return "".join(told) if len(told) <= MARKS_MAX else ALL
+    """Return the concatenated hashes of device file names, for a report."""
+    hashes = sorted({_hash(each) for each in names})
+    return "".join(hashes) if len(hashes) <= MARKS_MAX else ALL
 
 
-def reason(word: str, listed: Collection[str], told: str) -> str | None:
-    """Return why a machine cannot give what ``word`` asks for, None if it can.
+def reason(entry: str, listed: Collection[str], hashes: str) -> str | None:
+    """Return why a machine cannot provide a ``devices`` entry, or None if it can.
 
-    ``listed`` are the names that it says in full, ``told`` the marks of all others.
+    ``listed`` are the names that it reports in full, ``hashes`` those of all others.
     """
-    name = read(word).source
-    if name in listed or EVERYWHERE.fullmatch(name) or told == ALL:
+    name = read(entry).source
+    if name in listed or EVERYWHERE.fullmatch(name) or hashes == ALL:
         return None
-    if not told and not LISTED.fullmatch(name):
-        return f"does not say whether it has {name}: upgrade its edge-node"
-    mark = _mark(name)
-    is_there = any(mark == told[at : at + MARK] for at in range(0, len(told), MARK))
-    return None if is_there else f"has no {name}"
+    if not hashes and not LISTED.fullmatch(name):
+        return f"does not report whether it has {name}: upgrade its edge-node"
+    mark = _hash(name)
+    is_present = any(mark == hashes[i : i + MARK] for i in range(0, len(hashes), MARK))
+    return None if is_present else f"has no {name}"
 
 
-def given(words: Iterable[str], listed: Collection[str], told: str) -> tuple[str, ...]:
-    """Return the names among ``words`` that a machine can give, in order."""
-    names = {read(each).source for each in words if not reason(each, listed, told)}
+def given(
+    entries: Iterable[str], listed: Collection[str], hashes: str
+) -> tuple[str, ...]:
+    """Return the sorted host paths of the entries that a machine can provide."""
+    names = {read(each).source for each in entries if not reason(each, listed, hashes)}
     return tuple(sorted(names))
 
 
-def _mark(name: str) -> str:
+def _hash(name: str) -> str:
     digest = hashlib.sha256(name.encode()).digest()
     return base64.urlsafe_b64encode(digest)[:MARK].decode()

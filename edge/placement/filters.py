@@ -1,16 +1,16 @@
-"""May this replica be on this device? Each filter answers None or why not.
+"""Scheduling filters: each returns why a replica cannot run on a device, or None.
 
-The order is the order in which a person would want to hear it: what the operator
-allowed, whether the device takes part, what it is, what room is left.
+They run in the order that is most useful in a message: the operator's constraints, the
+device's availability, its capabilities, and its free resources.
 
-A replica that is there already *stays*: a cordon or silence does not move it, and a
-port it holds is its own. While nothing about it was changed, only the operator moves
-it: a device keeps what it runs when a camera is unplugged or a reading of memory
-shrinks, so a hub that thought otherwise would run it twice.
+A replica that is already on a device *stays*: a cordon or missing reports do not move
+it, and it keeps its ports. While its definition is unchanged, only the operator moves
+it. A device keeps running a replica when a camera is unplugged or the reported memory
+shrinks, so a hub that moved it would run it twice.
 
-CPU limits are not summed: they are ceilings the kernel shares out, not reservations,
-and a device is rarely busy with all of them. Memory is reserved, because the kernel
-kills when it runs out.
+CPU limits are not summed: they are ceilings, not reservations, and are rarely all
+reached at once. Memory is reserved, because the kernel kills processes when it runs
+out.
 """
 
 from collections.abc import Callable, Iterable, Mapping
@@ -30,79 +30,84 @@ CANNOT_LIMIT = {
     "cpu": "cannot limit cpus: its kernel lacks CONFIG_CFS_BANDWIDTH",
     "pids": "cannot limit pids: its kernel lacks CONFIG_CGROUP_PIDS",
 }
-"""What a device's kernel does not limit → what a person reads."""
+"""Resource that a device's kernel cannot limit → the message for the user."""
 
 
 class Ask(msgspec.Struct, frozen=True, kw_only=True):
-    """One replica that wants a place."""
+    """A scheduling request for one replica."""
 
     deployment: str
     workload: Workload
     was: Workload | None = None
-    """What the replica is on this very device until now; None when it comes anew."""
+    """The replica's current definition on this device; None if it is new there."""
     needs: tuple[int, str] = (schemas.FIRST, "")
-    """What it takes to read the whole deployment (`schemas.needed`): a device reads
-    all of a document or nothing."""
+    """The schema version that the whole deployment needs (`schemas.required_schema`),
+    since a device reads all of a document or none of it."""
     beside: tuple["Ask", ...] = ()
     """Other replicas that have to be on the same device."""
     copy: int = 0
-    """The number of this one, where several are to be on one device."""
+    """This replica's number, if several are placed on one device."""
     is_tied: bool = False
     """Whether its data keeps it on this device, even if that is drained or cordoned."""
 
     @property
     def stays(self) -> bool:
-        """Return whether it is there already."""
+        """Return whether the replica is already on the device."""
         return self.was is not None
 
 
 def eligible(workload: Workload, *, site: str, labels: Mapping[str, str]) -> str | None:
-    """Return None when the operator's limits allow the place, or why not.
+    """Return why the operator's constraints exclude a device, or None if they allow it.
 
-    ``labels`` are all a device carries, ``fact.`` ones included. Devices use the same
-    test on what the hub gives them, so a hub can not widen what was signed.
+    ``labels`` are all of the device's labels, including ``fact.`` ones. Devices apply
+    the same test to their assignments, so a hub cannot widen what was signed.
     """
     if workload.sites and site not in workload.sites:
         return f"site {site} is not among {', '.join(sorted(workload.sites))}"
-    for key, value in _wanted(workload):
+    for key, value in _required_labels(workload):
         if labels.get(key) != value:
             has = f", has {key}={labels[key]}" if key in labels else ""
             return f"needs label {key}={value}{has}"
-    if lacks := values.lacking(workload, labels):
-        return f"has no label {lacks}, whose value {workload.name} needs"
+    if missing := values.lacking(workload, labels):
+        return f"has no label {missing}, whose value {workload.name} needs"
     return None
 
 
 def reason(ask: Ask, node: NodeView, load: Load) -> str | None:
-    """Return why ``ask`` can not be on ``node`` beside ``load``, or None."""
+    """Return why a replica cannot run on ``node`` with its ``load``, or None."""
     if ask.beside:
         return _reason_for_all(ask, node, load)
     is_settled = ask.was == ask.workload
-    for test in _SETTLED if is_settled else _FILTERS:
-        if why := test(ask, node, load):
+    for check in _SETTLED if is_settled else _FILTERS:
+        if why := check(ask, node, load):
             return why
     return None
 
 
 def unavailable(ask: Ask, node: NodeView) -> str | None:
-    """Return why a device takes no new replica for now, whatever the replica needs."""
-    reasons = (test(ask, node, Load()) for test in (_scheduled, _heard, _works))
+    """Return why a device currently accepts no new replicas at all, or None."""
+    reasons = (
+        test(ask, node, Load())
+        for test in (_scheduled, _is_reporting, _can_run_containers)
+    )
     return next(filter(None, reasons), None)
 
 
 def _reason_for_all(ask: Ask, node: NodeView, load: Load) -> str | None:
-    """Return which of several workloads cannot be there beside the others, and why."""
-    each_alone = [replace(each, beside=()) for each in (ask, *ask.beside)]
-    room = load.copy()
-    for each in each_alone:
-        if why := reason(each, node, room):
-            is_the_nodes = all(reason(one, node, load) == why for one in each_alone)
-            return why if is_the_nodes else f"{each.workload.name}: {why}"
-        room.add(Slot(f"{each.deployment}/{each.workload.name}"), each.workload)
+    """Return why a group of co-located replicas does not fit on a device, or None."""
+    members = [replace(member, beside=()) for member in (ask, *ask.beside)]
+    trial_load = load.copy()
+    for member in members:
+        if why := reason(member, node, trial_load):
+            applies_to_all = all(reason(other, node, load) == why for other in members)
+            return why if applies_to_all else f"{member.workload.name}: {why}"
+        trial_load.add(
+            Slot(f"{member.deployment}/{member.workload.name}"), member.workload
+        )
     return None
 
 
-def _wanted(workload: Workload) -> Iterable[tuple[str, str]]:
+def _required_labels(workload: Workload) -> Iterable[tuple[str, str]]:
     if workload.every not in {"", slot_kinds.EVERYWHERE, slot_kinds.SITE}:
         key, _, value = workload.every.partition("=")
         yield key, value
@@ -118,7 +123,7 @@ def _approved(_ask: Ask, node: NodeView, _load: Load) -> str | None:
     return None if node.ready else "not approved yet"
 
 
-def _understands(ask: Ask, node: NodeView, _load: Load) -> str | None:
+def _supports_schema(ask: Ask, node: NodeView, _load: Load) -> str | None:
     if not node.schema or node.schema >= schemas.newest():
         return None
     number, name = max(ask.needs, schemas.needed(ask.workload))
@@ -137,36 +142,38 @@ def _scheduled(ask: Ask, node: NodeView, _load: Load) -> str | None:
     return None
 
 
-def _heard(ask: Ask, node: NodeView, _load: Load) -> str | None:
-    # What belongs to one device has no other to go to: its place waits for its return.
+def _is_reporting(ask: Ask, node: NodeView, _load: Load) -> str | None:
+    # A per-device replica cannot go elsewhere, so it waits for its device.
     if node.reporting or ask.stays or slot_kinds.is_bound(ask.workload):
         return None
-    return "not heard from"
+    return "is not reporting"
 
 
-def _works(ask: Ask, node: NodeView, _load: Load) -> str | None:
-    # What is there already stays: it runs on, or starts when the trouble is over.
+def _can_run_containers(ask: Ask, node: NodeView, _load: Load) -> str | None:
+    # An existing replica stays: it keeps running, or starts once this is fixed.
     return None if ask.stays else node.trouble or None
 
 
 def _runs_image(ask: Ask, node: NodeView, _load: Load) -> str | None:
     image, disk = ask.workload.image, ask.workload.disk
     if disk is None:
-        return _runs("image", image, node)
-    return _runs("disk", disk, node) or _runs("QEMU's image", image, node)
+        return _supports_platform("image", image, node)
+    return _supports_platform("disk", disk, node) or _supports_platform(
+        "QEMU's image", image, node
+    )
 
 
-def _runs(what: str, image: Image, node: NodeView) -> str | None:
-    found = platforms.chosen(image.platforms, node.architecture)
-    if found is None:
-        return f"{what} has no {node.architecture}" if node.is_known else None
-    if platforms.is_unread(found) and 0 < node.schema < platforms.UNREAD_SINCE:
+def _supports_platform(label: str, image: Image, node: NodeView) -> str | None:
+    platform = platforms.chosen(image.platforms, node.architecture)
+    if platform is None:
+        return f"{label} has no {node.architecture}" if node.is_known else None
+    if platforms.is_unread(platform) and 0 < node.schema < platforms.UNREAD_SINCE:
         before = f"images signed before the fleet had {node.architecture}"
         return f"its edge-node is too old for {before}: upgrade it"
     is_old = 0 < node.schema < platforms.SINCE
-    if found.architecture == node.architecture or not is_old:
+    if platform.architecture == node.architecture or not is_old:
         return None
-    return f"its edge-node is too old for images of {found.architecture}: upgrade it"
+    return f"its edge-node is too old for images of {platform.architecture}: upgrade it"
 
 
 def _has_cpus(ask: Ask, node: NodeView, _load: Load) -> str | None:
@@ -178,24 +185,24 @@ def _has_cpus(ask: Ask, node: NodeView, _load: Load) -> str | None:
 
 def _has_limits(ask: Ask, node: NodeView, _load: Load) -> str | None:
     resources = ask.workload.resources
-    is_asked = {
+    is_limited = {
         "memory": resources.memory > 0,
         "cpu": resources.cpus > 0,
-        # The default is left out where nobody holds it: most of all is to run.
+        # The default limit is dropped where unsupported, so that workloads still run.
         "pids": resources.pids != Resources().pids,
     }
-    lacking = (each for each in node.unlimited if is_asked.get(each))
+    lacking = (each for each in node.unlimited if is_limited.get(each))
     return next((CANNOT_LIMIT[each] for each in lacking), None)
 
 
 def _has_devices(ask: Ask, node: NodeView, _load: Load) -> str | None:
     if not node.is_known:
         return None
-    asked = (
+    reasons = (
         devices.reason(each, node.devices, node.device_marks)
         for each in ask.workload.devices
     )
-    return next(filter(None, asked), None)
+    return next(filter(None, reasons), None)
 
 
 def _holds_secrets(ask: Ask, node: NodeView, _load: Load) -> str | None:
@@ -214,13 +221,15 @@ def _has_ports(ask: Ask, _node: NodeView, load: Load) -> str | None:
 
 def _has_foreign_ports(ask: Ask, node: NodeView, _load: Load) -> str | None:
     own = ask.was.ports if ask.was else ()
-    # What was signed without `ports` for its function has one all the same.
-    heard = ports.of_function(ask.was) if ask.was else ()
+    # A function that was signed without `ports` still uses one.
+    function_ports = ports.of_function(ask.was) if ask.was else ()
     for port in ask.workload.ports:
         is_busy = any(ports.clash(port, busy) for busy in node.ports)
-        is_own = port in own or any(ports.clash(port, each) for each in heard)
+        is_own = port in own or any(ports.clash(port, each) for each in function_ports)
         if is_busy and not is_own:
-            return f"port {ports.spelled(port)} is taken by a program of the device"
+            return (
+                f"port {ports.spelled(port)} is taken by another program on the device"
+            )
     return None
 
 
@@ -228,10 +237,10 @@ def _has_memory(ask: Ask, node: NodeView, load: Load) -> str | None:
     needs, free = ask.workload.reserved, free_memory(node, load)
     if not needs or not node.is_known or needs <= free:
         return None
-    return f"needs {_mib(needs)}, has {_mib(max(free, 0))} free"
+    return f"needs {_format_size(needs)}, has {_format_size(max(free, 0))} free"
 
 
-def _mib(count: int) -> str:
+def _format_size(count: int) -> str:
     if count >= 10 * GIB:
         return f"{count / GIB:.0f} GiB"
     return f"{count / MIB:.0f} MiB"
@@ -243,10 +252,10 @@ _SETTLED: tuple[_Filter, ...] = (_allowed, _approved, _scheduled, _has_ports)
 _FILTERS: tuple[_Filter, ...] = (
     _allowed,
     _approved,
-    _understands,
+    _supports_schema,
     _scheduled,
-    _heard,
-    _works,
+    _is_reporting,
+    _can_run_containers,
     _runs_image,
     _has_cpus,
     _has_limits,

@@ -33,7 +33,8 @@ class DataLocation(Struct, frozen=True, kw_only=True):
 
     node: NodeName
     is_required: bool = True
-    """False if the data is only worth a preference: it is stale, or another's."""
+    """False if the data only warrants a preference: it is stale or another replica's.
+    """
     is_renamed: bool = False
     """Whether the replica runs there already, under another name."""
 
@@ -47,8 +48,8 @@ def with_move(workload: Workload, slot: str, node: str, revision: int) -> Worklo
 def without_moves(workload: Workload) -> Workload:
     """Return a workload as its manifest had it, so that no move is repeated."""
     labels = workload.prefer.items()
-    kept = {key: value for key, value in labels if not key.startswith(MOVE_PREFIX)}
-    return replace(workload, prefer=kept)
+    others = {key: value for key, value in labels if not key.startswith(MOVE_PREFIX)}
+    return replace(workload, prefer=others)
 
 
 def requested_move(ask: Ask, slot: Slot) -> NodeName | None:
@@ -107,11 +108,13 @@ class VolumeIndex:
         located: dict[Slot, DataLocation] = {}
         displaced: set[Slot] = set()
         for slot in slots:
-            for location in self._own(ask, slot):
+            for location in self._own_data(ask, slot):
                 if location.node in nodes and _is_allowed(ask, nodes[location.node]):
                     located[slot] = location
                     break
-                displaced.add(slot)  # an operator keeps it from its newest data
+                displaced.add(
+                    slot
+                )  # the operator's constraints exclude the device with its newest data
         taken = {*occupied, *(location.node for location in located.values())}
         remaining = [slot for slot in slots if slot not in located]
         free = self._free(ask, nodes, taken, shared) if remaining else ()
@@ -121,8 +124,8 @@ class VolumeIndex:
             located[slot] = replace(located[slot], is_required=False)
         return located
 
-    def _own(self, ask: Ask, slot: Slot) -> Iterator[DataLocation]:
-        """Yield the devices on which this very replica has data, the newest first."""
+    def _own_data(self, ask: Ask, slot: Slot) -> Iterator[DataLocation]:
+        """Yield the devices on which this replica has data, the newest first."""
         if target := requested_move(ask, slot):
             yield DataLocation(node=target)
         yield from self._history(
@@ -165,7 +168,7 @@ class VolumeIndex:
         taken: Collection[NodeName],
         shared: Collection[NodeName],
     ) -> list[NodeName]:
-        """Return the devices with a named volume that any replica may take up."""
+        """Return the devices with a named volume that any replica may adopt."""
         workloads = [each.workload for each in (ask, *ask.beside)]
         if not any(map(volumes.named, workloads)):
             return []

@@ -1,8 +1,8 @@
-"""Which image of several a machine runs: the one that Podman takes of an index.
+"""Selects a device's image from a multi-architecture index, as Podman does.
 
-A processor runs what was made for its elders: v7 of 32-bit Arm runs v6 and v5, and all
-run images that name no variant. Podman goes the same way, so what was signed for a
-device is what it fetches.
+A CPU runs images for older variants: 32-bit Arm v7 runs v6 and v5, and all of them run
+images without a variant. Podman selects in the same way, so a device pulls exactly the
+image that was signed for it.
 """
 
 from collections.abc import Iterable, Mapping
@@ -13,22 +13,22 @@ import msgspec
 from edge.model import Image, PlatformImage, Workload
 
 SINCE = 3
-"""The schema number of the first devices that run images for older variants."""
+"""The schema version from which devices run images for older CPU variants."""
 UNREAD_SINCE = 4
-"""The schema number of the first devices that run images whose ID was not signed."""
+"""The schema version from which devices run images whose ID was not signed."""
 _ARM = ("arm/v7", "arm/v6", "arm/v5", "arm")
-_RUNS = MappingProxyType({name: _ARM[at:] for at, name in enumerate(_ARM)})
+_COMPATIBLE = MappingProxyType({name: _ARM[at:] for at, name in enumerate(_ARM)})
 
 
 def runs(architecture: str) -> tuple[str, ...]:
-    """Return the architectures whose programs a machine runs, its own first."""
-    return _RUNS.get(architecture, (architecture,))
+    """Return the architectures that a machine can run, its own first."""
+    return _COMPATIBLE.get(architecture, (architecture,))
 
 
 def chosen(
     platforms: Iterable[PlatformImage], architecture: str
 ) -> PlatformImage | None:
-    """Return the image that a machine runs, None if there is none for it."""
+    """Return the best image for an architecture, or None if none is compatible."""
     known = {each.architecture: each for each in platforms}
     return next((known[each] for each in runs(architecture) if each in known), None)
 
@@ -36,24 +36,24 @@ def chosen(
 def wanted(
     workload: Workload, architecture: str
 ) -> dict[str, tuple[Image, PlatformImage]]:
-    """Return what a machine fetches for a workload, by image ID.
+    """Return the images that a machine pulls for a workload, by image ID.
 
-    Nothing where one of its images is not made for that machine.
+    The result is empty if any of them does not support the architecture.
     """
-    found = {}
+    images = {}
     for image in workload.images:
         platform = chosen(image.platforms, architecture)
         if platform is None:
             return {}
-        found[platform.image_id] = (image, platform)
-    return found
+        images[platform.image_id] = (image, platform)
+    return images
 
 
 def unread(architecture: str, manifest: str) -> PlatformImage:
-    """Return an image for an architecture that no device has yet.
+    """Return a platform entry without an image ID, for an architecture no device has.
 
-    Its manifest says its ID and nobody asked for that: who signed the manifest's digest
-    signed the ID as well. The digest stands in its place, which is never the same.
+    The manifest contains the ID, so signing its digest covers the ID too. The digest is
+    used as a placeholder, which a real ID never equals.
     """
     return PlatformImage(
         architecture=architecture, manifest=manifest, image_id=manifest
@@ -61,15 +61,12 @@ def unread(architecture: str, manifest: str) -> PlatformImage:
 
 
 def is_unread(platform: PlatformImage) -> bool:
-    """Return whether an image was signed by its manifest alone."""
+    """Return whether a platform image was signed by manifest digest only."""
     return platform.image_id == platform.manifest
 
 
 def identified(image: Image, ids: Mapping[str, str]) -> Image:
-    """Return an image with the IDs that its manifests turned out to name.
-
-    ``ids`` maps the digest of a manifest to them.
-    """
+    """Fill in an image's unresolved IDs; ``ids`` maps manifest digests to image IDs."""
     platforms = tuple(
         msgspec.structs.replace(each, image_id=ids[each.manifest])
         if is_unread(each) and each.manifest in ids

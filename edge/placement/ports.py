@@ -1,37 +1,37 @@
-"""Who answers on a published port, and when two can not be on one device.
+"""Published ports: conflict detection, and which belong to functions or containers.
 
-The same number and protocol clash when they are the same address or when one of them
-is every address. An IPv6 wildcard counts for IPv4 as well: Linux opens both.
+Two ports with the same number and protocol conflict if they have the same address or if
+either is a wildcard. The IPv6 wildcard also covers IPv4, because Linux binds both.
 """
 
 from edge.model import Port, Workload
 
 EVERY_ADDRESS = frozenset({"", "0.0.0.0", "::"})  # noqa: S104 - compared, not bound
 FUNCTIONS_FROM, FUNCTION_USUAL = 1024, 8080
-"""The first port that edge-node may listen on, and one to suggest for a lower one."""
+"""The lowest port that edge-node may listen on, and the one suggested instead."""
 
 
-def clash(one: Port, other: Port) -> bool:
-    """Return whether both ask for the same port of a device."""
-    if (one.host, one.protocol) != (other.host, other.protocol):
+def clash(first: Port, second: Port) -> bool:
+    """Return whether two published ports need the same port of a device."""
+    if (first.host, first.protocol) != (second.host, second.protocol):
         return False
-    wide = EVERY_ADDRESS.intersection((one.address, other.address))
-    return bool(wide) or one.address == other.address
+    wildcards = EVERY_ADDRESS.intersection((first.address, second.address))
+    return bool(wildcards) or first.address == second.address
 
 
 def spelled(port: Port) -> str:
-    """Return a device's port as people write it: ``8080/tcp``."""
+    """Format a host port as ``8080/tcp``."""
     return f"{port.host}/{port.protocol}"
 
 
 def function_port(workload: Workload) -> int:
-    """Return the port under its name on which its device takes POSTs, 0 for none."""
+    """Return the service port of a function's HTTP trigger, or 0 for none."""
     run = workload.run
     return run.http if run and run.http_private else 0
 
 
 def of_function(workload: Workload) -> tuple[Port, ...]:
-    """Return the ports of its device on which POSTs start a function."""
+    """Return the host ports on which a POST triggers a function."""
     run = workload.run
     if run and run.http and not run.http_private:
         return (Port(host=run.http, container=run.http),)
@@ -39,10 +39,10 @@ def of_function(workload: Workload) -> tuple[Port, ...]:
 
 
 def of_containers(workload: Workload) -> tuple[Port, ...]:
-    """Return the ports of its device that lead into a workload's containers."""
+    """Return the host ports that are forwarded to a workload's containers."""
     return tuple(e for e in workload.ports if not leads_to(e, function_port(workload)))
 
 
 def leads_to(port: Port, http: int) -> bool:
-    """Return whether a published port is that of a function with ``run.http``."""
+    """Return whether a published port maps to a function's ``run.http`` port."""
     return (port.container, port.protocol) == (http, "tcp")

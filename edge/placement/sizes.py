@@ -1,7 +1,7 @@
-"""How many replicas a workload has now, where its operator signed a range.
+"""The current replica count of autoscaled workloads.
 
-The number is kept nowhere: it is that of the highest slot that has a device. So it
-outlives a restart of the hub and a new version, and `edgectl` comes to the same.
+The count is not stored: it is the number of the highest assigned slot. So it survives a
+hub restart and a new revision, and `edgectl` computes the same value.
 """
 
 from collections.abc import Iterable, Mapping
@@ -18,35 +18,35 @@ Sizes = Mapping[str, int]
 
 
 def of(slots: Iterable[str]) -> dict[str, int]:
-    """Return the sizes that these slots stand for."""
-    found: dict[str, int] = {}
+    """Return the replica count of each workload, from its highest numbered slot."""
+    counts: dict[str, int] = {}
     for slot in slots:
-        workload, mark, place = parts_of(slot)
-        if mark == ".":
+        workload, separator, index = parts_of(slot)
+        if separator == ".":
             name = f"{deployment_of(slot)}/{workload}"
-            found[name] = max(int(place), found.get(name, 0))
-    return found
+            counts[name] = max(int(index), counts.get(name, 0))
+    return counts
 
 
 def within(workload: Workload, count: int) -> int:
-    """Return the nearest number of replicas that the operator allows."""
+    """Clamp a replica count to the workload's autoscaling range."""
     return min(max(count, workload.replicas), slot_kinds.most(workload))
 
 
-def fixed(deployment: Deployment, sizes: Sizes) -> Deployment:
-    """Return a deployment to be placed: with a number wherever it has a range."""
+def fixed(deployment: Deployment, counts: Sizes) -> Deployment:
+    """Return a deployment with each autoscaling range replaced by a fixed count."""
     if not any(each.scale for each in deployment.workloads):
         return deployment
     workloads = (
         replace(each, replicas=within(each, count), scale=None)
         for each in deployment.workloads
-        for count in [sizes.get(f"{deployment.name}/{each.name}", 0)]
+        for count in [counts.get(f"{deployment.name}/{each.name}", 0)]
     )
     return replace(deployment, workloads=tuple(workloads))
 
 
 def largest(deployment: Deployment) -> Deployment:
-    """Return a deployment as it is under the highest load."""
+    """Return a deployment with every workload at its maximum replica count."""
     name, workloads = deployment.name, deployment.workloads
     return fixed(
         deployment, {f"{name}/{e.name}": slot_kinds.most(e) for e in workloads}

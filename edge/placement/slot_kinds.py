@@ -1,27 +1,27 @@
-"""Which slots a workload has, and on which devices each of them can be.
+"""The three kinds of replica slot: numbered, per-device and per-site.
 
-``web.2`` is one of so many in the fleet, ``reader@n1`` belongs to a device and never
-moves, ``broker~shop-7`` belongs to a site and moves among its devices.
+``web.2`` is one of N replicas in the fleet. ``reader@n1`` belongs to a device and never
+moves. ``broker~shop-7`` belongs to a site and moves among its devices.
 """
 
 from edge.model import Workload
 from edge.names import parts_of
 
 EVERYWHERE = "*"
-"""In ``every``: all devices."""
+"""The value of ``every`` for one replica on each device."""
 SITE = "site"
-"""In ``every``: one in each site."""
+"""The value of ``every`` for one replica at each site."""
 
 
 def mark(workload: Workload) -> str:
-    """Return what its slots have between their name and their place."""
+    """Return the separator in a workload's slot names: ``.``, ``@`` or ``~``."""
     if not workload.every:
         return "."
     return "~" if workload.every == SITE else "@"
 
 
 def told(workload: Workload) -> str:
-    """Return how many replicas of it an operator signed."""
+    """Describe how many replicas a workload has, for messages."""
     match mark(workload):
         case "@":
             return "one for every device"
@@ -34,36 +34,36 @@ def told(workload: Workload) -> str:
 
 
 def is_bound(workload: Workload) -> bool:
-    """Return whether each of its replicas belongs to one device."""
+    """Return whether each replica is bound to one device, like a DaemonSet's."""
     return mark(workload) == "@"
 
 
 def is_alike(workload: Workload, slot: str) -> bool:
-    """Return whether a workload has slots of this kind."""
+    """Return whether a slot is of the kind that the workload has."""
     return parts_of(slot)[1] == mark(workload)
 
 
 def is_of(workload: Workload, slot: str) -> bool:
-    """Return whether a slot is one of this workload."""
-    name, found, place = parts_of(slot)
-    if name != workload.name or found != mark(workload):
+    """Return whether a slot belongs to the workload, within its replica limit."""
+    name, separator, suffix = parts_of(slot)
+    if name != workload.name or separator != mark(workload):
         return False
-    return found != "." or int(place) <= most(workload)
+    return separator != "." or int(suffix) <= most(workload)
 
 
 def most(workload: Workload) -> int:
-    """Return how many numbered slots of it there may be."""
+    """Return the highest number of numbered replicas that a workload may have."""
     return workload.scale.max if workload.scale else workload.replicas
 
 
 def is_extra(workload: Workload, slot: str) -> bool:
-    """Return whether a slot of it comes and goes with the load, as the hub says."""
+    """Return whether a slot is above the minimum, and so subject to autoscaling."""
     if workload.scale is None or not is_of(workload, slot):
         return False
     return mark(workload) == "." and int(parts_of(slot)[2]) > workload.replicas
 
 
 def is_at(slot: str, site: str) -> bool:
-    """Return whether a slot may be at a site."""
-    _, found, place = parts_of(slot)
-    return found != "~" or place == site
+    """Return whether a slot may run at a site; a per-site slot only at its own."""
+    _, separator, suffix = parts_of(slot)
+    return separator != "~" or suffix == site

@@ -1,9 +1,9 @@
-"""Put the new replicas of one workload on the devices that suit best.
+"""Spreads a workload's new replicas over sites and devices (anti-affinity).
 
-Best is, in this order: fewest replicas of it at the site, then on the device, fewest
-replicas of anything there, most preferred labels, most free memory, first by name.
-Each site keeps its devices in a heap and the sites stand in a heap of their own, since
-one placement changes one device and one site: n replicas on m devices cost
+Devices are ranked by, in this order: fewest of its replicas at the site, fewest on the
+device, fewest replicas of any workload, most preferred labels, most free memory, and
+name. Each site has a heap of devices, and the sites form another heap, because a
+placement changes only one device and one site. Placing n replicas on m devices takes
 O(m + n log m).
 """
 
@@ -24,33 +24,32 @@ def spread(
     slots: Sequence[Slot],
     nodes: Mapping[NodeName, NodeView],
     loads: Mapping[NodeName, Load],
-    here: Iterable[NodeName],
+    occupied: Iterable[NodeName],
 ) -> dict[Slot, NodeName]:
-    """Return a device for each slot, as far as they go; adds them to ``loads``.
+    """Choose a device for as many slots as fit, and add them to ``loads``.
 
-    What shares a device with them is added as well, and is no part of the answer.
-
-    ``here`` names the devices of the replicas that have a place already, one for each.
-    A slot that finds none leaves none for those after it either.
+    Co-located replicas are added to ``loads`` too, but are not part of the result.
+    ``occupied`` names the device of each replica that is already placed. If a slot does
+    not fit, neither do those after it.
     """
-    counts = Counter(here)
+    counts = Counter(occupied)
     sites = _ranked(ask, nodes, loads, counts)
     queue = _queue(sites, Counter(nodes[name].site for name in counts.elements()))
     places: dict[Slot, NodeName] = {}
     for slot in slots:
         if not queue:
             break
-        there, (*_, name), site = heapq.heappop(queue)
+        site_count, (*_, name), site = heapq.heappop(queue)
         heapq.heappop(sites[site])
         places[slot] = name
-        for each, asked in together.slots(ask, slot):
-            loads[name].add(each, asked.workload)
+        for member_slot, member in together.slots(ask, slot):
+            loads[name].add(member_slot, member.workload)
         counts[name] += 1
         if filters.reason(ask, nodes[name], loads[name]) is None:
             rank = _rank(ask, nodes[name], loads[name], counts[name])
             heapq.heappush(sites[site], rank)
         if sites[site]:
-            heapq.heappush(queue, (there + 1, sites[site][0], site))
+            heapq.heappush(queue, (site_count + 1, sites[site][0], site))
     return places
 
 
@@ -60,7 +59,7 @@ def _ranked(
     loads: Mapping[NodeName, Load],
     counts: Counter[NodeName],
 ) -> dict[SiteName, list[Rank]]:
-    """Return for each site the heap of its devices that may take one."""
+    """Return a heap of the eligible devices of each site."""
     sites: dict[SiteName, list[Rank]] = {}
     for name, node in nodes.items():
         if filters.reason(ask, node, loads[name]) is None:
@@ -74,17 +73,17 @@ def _ranked(
 def _queue(
     sites: Mapping[SiteName, list[Rank]], counts: Counter[SiteName]
 ) -> list[tuple[int, Rank, SiteName]]:
-    """Return the heap of sites: how many are there, and the best device of each."""
+    """Return the heap of sites, by replica count and then by their best device."""
     queue = [(counts[site], ranks[0], site) for site, ranks in sites.items()]
     heapq.heapify(queue)
     return queue
 
 
 def _rank(ask: Ask, node: NodeView, load: Load, count: int) -> Rank:
-    """Return how well a device suits, the smallest first."""
-    liked = sum(
+    """Return a device's sort key; the smallest is the best."""
+    preferred = sum(
         node.labels.get(key) == value
         for each in (ask, *ask.beside)
         for key, value in each.workload.prefer.items()
     )
-    return count, load.replicas, -liked, -free_memory(node, load), node.name
+    return count, load.replicas, -preferred, -free_memory(node, load), node.name

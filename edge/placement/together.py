@@ -1,7 +1,7 @@
-"""Workloads that share a device: they are placed, moved and taken over as one.
+"""Co-location (affinity): workloads that are placed, moved and failed over as one.
 
-All their replicas are on it. Where each device or site has one, the slots that share a
-device have the same ending: ``@n1``, ``~shop-7``.
+All their replicas are on one device. For per-device and per-site workloads, the
+co-located slots have the same suffix: ``@n1``, ``~shop-7``.
 """
 
 from collections.abc import Iterable, Iterator
@@ -14,11 +14,11 @@ from edge.placement.filters import Ask
 
 
 class Request(Protocol):
-    """What is to be placed: `edge.documents.Deployment` is one."""
+    """A deployment to be scheduled, such as `edge.documents.Deployment`."""
 
     @property
     def name(self) -> str:
-        """Return the deployment's name, one request for each."""
+        """Return the deployment's name, which is unique among the requests."""
 
     @property
     def workloads(self) -> tuple[Workload, ...]:
@@ -26,15 +26,15 @@ class Request(Protocol):
 
     @property
     def together(self) -> bool:
-        """Return whether they share a device."""
+        """Return whether its workloads must share a device."""
 
 
 def company(request: Request, workload: Workload) -> tuple[Workload, ...]:
-    """Return all that shares a device with a workload, itself included, by name."""
+    """Return the workloads that share a device with one, itself included, by name."""
     if not request.together:
         return (workload,)
-    found = (each for each in request.workloads if each.every or each.replicas)
-    return tuple(sorted(found, key=lambda each: each.name))
+    members = (each for each in request.workloads if each.every or each.replicas)
+    return tuple(sorted(members, key=lambda each: each.name))
 
 
 def ask(
@@ -43,9 +43,9 @@ def ask(
     needs: tuple[int, str] = (schemas.FIRST, ""),
     copy: int = 1,
 ) -> Ask:
-    """Return the question where a replica may be, with all that comes along.
+    """Build the scheduling request for a replica and the replicas co-located with it.
 
-    ``copy`` is its number, where it has one.
+    ``copy`` is the replica's number, if it has one.
     """
     if not request.together:
         return Ask(deployment=request.name, workload=workload, needs=needs)
@@ -66,31 +66,31 @@ def ask(
 
 
 def _numbers(workload: Workload) -> Iterable[int]:
-    """Return the numbers of the copies that one device has; 0 is that of its only."""
+    """Return the replica numbers on one device; (0,) for an `every` workload."""
     return (0,) if workload.every else range(1, workload.replicas + 1)
 
 
-def slots(asked: Ask, slot: Slot) -> Iterator[tuple[Slot, Ask]]:
-    """Yield a slot with its question, and those that share its device with theirs."""
-    yield slot, asked
-    for each in asked.beside:
-        yield sibling(slot, each), each
+def slots(request: Ask, slot: Slot) -> Iterator[tuple[Slot, Ask]]:
+    """Yield a slot and its co-located slots, each with its scheduling request."""
+    yield slot, request
+    for member in request.beside:
+        yield sibling(slot, member), member
 
 
 def sibling(slot: Slot, other: Ask) -> Slot:
-    """Return the slot of what has to be on the device of another one."""
-    _, mark, place = parts_of(slot)
-    name = f"{other.workload.name}{mark}{other.copy or place}"
+    """Return the slot of ``other`` that must share a device with ``slot``."""
+    _, separator, suffix = parts_of(slot)
+    name = f"{other.workload.name}{separator}{other.copy or suffix}"
     return Slot(f"{deployment_of(slot)}/{name}")
 
 
 def number(slot: str) -> int:
-    """Return which copy a slot is, 0 for the only one of a device or site."""
-    _, mark, where = parts_of(slot)
-    return int(where) if mark == "." else 0
+    """Return a slot's replica number; 0 for a per-device or per-site slot."""
+    _, separator, suffix = parts_of(slot)
+    return int(suffix) if separator == "." else 0
 
 
 def place(slot: str) -> str:
-    """Return what the slots of one deployment that share a device have in common."""
-    _, mark, where = parts_of(slot)
-    return mark if mark == "." else f"{mark}{where}"
+    """Return the key that the co-located slots of a deployment have in common."""
+    _, separator, suffix = parts_of(slot)
+    return separator if separator == "." else f"{separator}{suffix}"

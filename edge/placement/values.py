@@ -1,7 +1,7 @@
-"""Labels that stand in a manifest's texts: ``@{table}`` is what a device has there.
+"""Substitutes a device's label values for ``@{label}`` in a workload's env and files.
 
-Operators sign a device's labels, so no hub changes such a value. `SITE` and `NODE` are
-there without a label. ``@@{`` stands for the text ``@{`` itself.
+Operators sign a device's labels, so a hub cannot change these values. ``@{site}`` and
+``@{node}`` are always defined. ``@@{`` is the escape for a literal ``@{``.
 """
 
 import re
@@ -16,36 +16,36 @@ MARK = re.compile(r"@(@?)\{([^{}\n]*)\}")
 
 
 def used(texts: Iterable[str]) -> tuple[str, ...]:
-    """Return the labels that stand in these texts, once each.
+    """Return the distinct labels that these texts refer to.
 
-    `NODE` for a mark that is meant as it is: it has to be read as well.
+    An escaped placeholder counts as `NODE_LABEL`, so that the text is still processed.
     """
-    found = (mark for text in texts for mark in MARK.finditer(text))
-    return tuple(sorted({NODE if mark[1] else mark[2] for mark in found}))
+    matches = (mark for text in texts for mark in MARK.finditer(text))
+    return tuple(sorted({NODE if mark[1] else mark[2] for mark in matches}))
 
 
-def filled(text: str, given: Mapping[str, str]) -> str:
-    """Return a text with values in place of labels; an unknown one stays."""
+def filled(text: str, values: Mapping[str, str]) -> str:
+    """Replace placeholders with their values; leave unknown ones unchanged."""
 
     def value(mark: re.Match[str]) -> str:
-        return mark[0][1:] if mark[1] else given.get(mark[2], mark[0])
+        return mark[0][1:] if mark[1] else values.get(mark[2], mark[0])
 
     return MARK.sub(value, text)
 
 
 def lacking(workload: Workload, labels: Mapping[str, str]) -> str:
-    """Return the first label that a workload has in its texts and a device lacks."""
-    wanted = (each for each in workload.values if each not in {SITE, NODE})
-    return next((each for each in wanted if each not in labels), "")
+    """Return the first label that a workload refers to and a device lacks, or ""."""
+    required = (each for each in workload.values if each not in {SITE, NODE})
+    return next((each for each in required if each not in labels), "")
 
 
-def configured(workload: Workload, given: Mapping[str, str]) -> Workload:
-    """Return a workload as one device runs it: with its values in all texts."""
+def configured(workload: Workload, values: Mapping[str, str]) -> Workload:
+    """Return a workload with one device's values substituted in its env and files."""
     if not workload.values:
         return workload
     return replace(
         workload,
-        env={name: filled(text, given) for name, text in workload.env.items()},
-        files={place: filled(text, given) for place, text in workload.files.items()},
+        env={name: filled(text, values) for name, text in workload.env.items()},
+        files={place: filled(text, values) for place, text in workload.files.items()},
         values=(),
     )

@@ -1,7 +1,7 @@
-"""What placement knows of a device: its facts, its state, and what it carries.
+"""The scheduler's view of a device: its facts, its state and its load.
 
-`NodeView` is given and frozen. `Load` is placement's own running sum for one device
-while it decides; it leaves no trace in the answer.
+`NodeView` is the immutable input. `Load` is the scheduler's running total for one
+device, and is not part of the result.
 """
 
 import re
@@ -20,32 +20,32 @@ Scheduling = Literal["active", "cordoned", "drained"]
 GIB = 1024 * MIB
 LABEL_VALUE_MAX = 63  # `edge.names.LABEL_VALUE`
 SYSTEM_RESERVE = 64 * MIB
-"""Bytes never promised to workloads: Tutti itself (45 MiB at rest) and a margin."""
+"""Bytes never reserved for workloads: Tutti itself (45 MiB when idle) and a margin."""
 
 GPIO_CHIP = "/dev/gpiochip"
 _NOT_IN_VALUE = re.compile(r"[^A-Za-z0-9._-]+")
 
 
 class NodeView(msgspec.Struct, frozen=True, kw_only=True):
-    """One member as placement sees it.
+    """One device as the scheduler sees it.
 
-    Facts are unknown while ``architecture`` is "": then they filter nothing, because
-    the device itself refuses what it can not run.
+    While ``architecture`` is "", the facts are unknown and filter nothing, because the
+    device itself rejects what it cannot run.
     """
 
     name: NodeName
     site: SiteName
     labels: Mapping[str, str] = msgspec.field(default_factory=dict)
-    """What the operator gave it, and `facts_labels`."""
+    """The operator's labels, plus `facts_labels`."""
     scheduling: Scheduling = "active"
     ready: bool = True
     """Whether it may run anything: False until an operator approves it."""
     reporting: bool = True
-    """Whether it was heard from lately."""
+    """Whether it has reported recently."""
     architecture: str = ""
     """As in `edge.model.PlatformImage`: ``arm64``."""
     memory: int = 0
-    """Bytes in all."""
+    """Total memory in bytes."""
     cpus: int = 0
     devices: tuple[str, ...] = ()
     device_marks: str = ""
@@ -57,7 +57,7 @@ class NodeView(msgspec.Struct, frozen=True, kw_only=True):
     sealed: frozenset[str] = frozenset()
     """Secrets sealed to it, as ``deployment/name``."""
     schema: int = 0
-    """Which schema number it reads (`edge.documents.schemas`), 0 while unknown."""
+    """The schema version that it supports (`edge.documents.schemas`); 0 if unknown."""
     volumes: tuple[VolumeStatus, ...] | None = None
     """The volumes it has, None if it does not report them."""
     former_slots: tuple[Slot, ...] = ()
@@ -67,12 +67,12 @@ class NodeView(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def is_known(self) -> bool:
-        """Return whether the device ever said what it is."""
+        """Return whether the device has ever reported its facts."""
         return bool(self.architecture)
 
 
 class Held(msgspec.Struct, frozen=True, kw_only=True):
-    """Where a slot is now, and as what: the workload it was placed with."""
+    """A slot's current device, and the workload definition it was placed with."""
 
     node: NodeName
     workload: Workload
@@ -80,7 +80,7 @@ class Held(msgspec.Struct, frozen=True, kw_only=True):
 
 @dataclass(slots=True)
 class Load:
-    """What is promised on one device so far."""
+    """The memory, replicas and ports reserved on one device so far."""
 
     memory: int = 0
     """Bytes."""
@@ -88,19 +88,19 @@ class Load:
     ports: dict[tuple[int, str], list[tuple[Port, Slot]]] = field(default_factory=dict)
 
     def copy(self) -> "Load":
-        """Return the same, to promise more on trial."""
+        """Return an independent copy, for tentative reservations."""
         ports = {key: [*held] for key, held in self.ports.items()}
         return Load(memory=self.memory, replicas=self.replicas, ports=ports)
 
     def add(self, slot: Slot, workload: Workload) -> None:
-        """Promise ``slot`` what its workload needs."""
+        """Reserve what a workload needs for ``slot``."""
         self.memory += workload.reserved
         self.replicas += 1
         for port in workload.ports:
             self.ports.setdefault((port.host, port.protocol), []).append((port, slot))
 
     def holder(self, port: Port) -> Slot | None:
-        """Return who has a port that clashes with ``port``."""
+        """Return the slot that holds a port conflicting with ``port``, if any."""
         for other, slot in self.ports.get((port.host, port.protocol), ()):
             if ports.clash(port, other):
                 return slot
@@ -108,34 +108,34 @@ class Load:
 
 
 def free_memory(node: NodeView, load: Load) -> int:
-    """Return bytes of memory nobody was promised; may be negative."""
+    """Return the bytes of memory that are not reserved; may be negative."""
     return node.memory - SYSTEM_RESERVE - load.memory
 
 
 def facts_labels(facts: Facts) -> dict[str, str]:
-    """Return what a device says of itself as ``fact.`` labels.
+    """Convert a device's reported facts into ``fact.`` labels.
 
-    ``fact.memory_gib`` is rounded to whole GiB: a board sold with 4 GB reports 3.7.
-    What a device says nothing of has no label.
+    ``fact.memory_gib`` is rounded to whole GiB, because a board sold with 4 GB reports
+    3.7. A fact that is not reported has no label.
     """
     chips = sum(device.startswith(GPIO_CHIP) for device in facts.devices)
-    certain = {
+    always = {
         "arch": _label_value([facts.architecture]),
         "cpus": str(facts.cpus),
         "memory_gib": str((facts.memory + GIB // 2) // GIB),
         "model": _label_value(facts.model.split()),
     }
-    perhaps = {
+    optional = {
         "serial": _label_value(facts.serial.split()),
         "disk_gib": str((facts.disk_total + GIB // 2) // GIB),
         "cameras": str(facts.cameras),
         "gpio_chips": str(chips),
     }
-    told = {key: value for key, value in perhaps.items() if value not in {"", "0"}}
-    return {f"{FACT_PREFIX}{key}": value for key, value in (certain | told).items()}
+    present = {key: value for key, value in optional.items() if value not in {"", "0"}}
+    return {f"{FACT_PREFIX}{key}": value for key, value in (always | present).items()}
 
 
 def _label_value(words: Iterable[str]) -> str:
-    """Return ``words`` in the alphabet of label values: ``Raspberry-Pi-4``."""
+    """Join ``words`` into a valid label value: ``Raspberry-Pi-4``."""
     text = _NOT_IN_VALUE.sub("-", "-".join(words))[:LABEL_VALUE_MAX]
     return text.strip("._-")

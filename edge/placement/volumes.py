@@ -40,10 +40,10 @@ def followed_services(
 
 
 def filling_jobs(workloads: Iterable[Workload], volume: str = "") -> frozenset[str]:
-    """Return the jobs of one-time runs that write to ``volume``, or to any volume.
+    """Return the run-once jobs that write to ``volume``, or to any volume.
 
-    The result of such a run stays on its device, so it is not done on another one.
-    All steps of a workflow count, because a step only runs after the ones before it.
+    Their result stays on their device, so they do not count as done on another one. All
+    steps of a workflow count, because a step only runs after the ones before it.
     """
     jobs = {each.name: each for each in workloads if each.run is not None}
     writers = [
@@ -51,8 +51,8 @@ def filling_jobs(workloads: Iterable[Workload], volume: str = "") -> frozenset[s
         for name, job in jobs.items()
         if any(volume in {"", source} for source in writable(job))
     ]
-    firsts = {needs.first(name, jobs) for name in writers}
-    once = {name for name in firsts if (run := jobs[name].run) and run.is_once}
+    roots = {needs.first(name, jobs) for name in writers}
+    once = {name for name in roots if (run := jobs[name].run) and run.is_once}
     return frozenset(name for name in jobs if once and needs.first(name, jobs) in once)
 
 

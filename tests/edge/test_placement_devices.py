@@ -43,7 +43,7 @@ def test_a_device_of_the_first_release_knows_only_some_names():
     assert devices.reason("/dev/video0", ("/dev/video0",), "") is None
     assert devices.reason("/dev/ttyUSB0", ("/dev/video0",), "") == "has no /dev/ttyUSB0"
     why = devices.reason("/dev/net/tun", ("/dev/video0",), "")
-    assert why == "does not say whether it has /dev/net/tun: upgrade its edge-node"
+    assert why == "does not report whether it has /dev/net/tun: upgrade its edge-node"
 
 
 def test_the_marks_of_a_small_machine_are_short():
