@@ -1,4 +1,5 @@
-"""Open this to change how a registry of images is asked: logins, redirects, blobs.
+"""A client for OCI container registries: authentication, mirrors and blobs.
 
-`edge.registry.client.Client` asks one registry with an `edge.registry.access.Access`.
+`edge.registry.client.RegistryClient` talks to one registry, with the settings in an
+`edge.registry.access.RegistryAccess`.
 """

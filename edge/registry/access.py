@@ -1,8 +1,8 @@
-"""How one registry is entered: who we are there, and whose certificate is right.
+"""Registry credentials and TLS settings, and which ones apply to an image.
 
-`edgectl registry login` makes it, devices keep it as a sealed secret whose name no
-deployment can have: every release passes such a secret on. A field that a later release
-adds is ignored by this one.
+`edgectl registry login` creates them. Devices store them as a sealed secret under a
+name that no deployment can have, which every release distributes. Fields added by later
+releases are ignored.
 """
 
 import hashlib
@@ -17,38 +17,38 @@ DOCKER_HUB = "docker.io"
 DOCKER_HUB_HOST = "registry-1.docker.io"
 DOCKER_HUB_FOLDER = "library"
 OWNER = "-registry"
-"""Stands where other secrets have their deployment."""
-NAME_SHOWN, NAME_DIGITS = 40, 16  # characters of the registry and of its digest
+"""Takes the place of the deployment name in the names of registry secrets."""
+NAME_SHOWN, NAME_DIGITS = 40, 16  # characters in a secret's name
 
 
 class Access(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """What one registry wants to know; the default is what everybody may do."""
+    """Credentials and TLS settings for one registry; the default is anonymous."""
 
     registry: str = ""
-    """Where it holds, as images are named (`places`), if it was sealed for a fleet."""
+    """The image prefix (`login_prefixes`) it applies to, if sealed for a fleet."""
     username: str = ""
     password: str = ""
     identity_token: str = ""
-    """Stands for name and password where a registry gave one (OAuth 2, RFC 6749)."""
+    """Replaces username and password if the registry issued one (OAuth 2, RFC 6749)."""
     ca: str = ""
-    """PEM of authorities that are believed beside those of this machine."""
+    """CA certificates in PEM, trusted in addition to this machine's."""
     is_plain: bool = False
-    """Whether HTTP without TLS is allowed, and asked for."""
+    """Whether to use plain HTTP instead of TLS."""
     mirror: "Access | None" = None
-    """Another registry that is asked first; its name may go on with a folder."""
+    """Another registry that is tried first; its name may include a path."""
 
     @property
     def has_login(self) -> bool:
-        """Return whether it says who we are."""
+        """Return whether it contains credentials."""
         return bool(self.username or self.identity_token)
 
     def __repr__(self) -> str:
-        """Return no password: what is shown in a traceback is read by others."""
+        """Omit the password, since tracebacks are read by others."""
         return f"Access(username={self.username!r}, …)"
 
     @property
     def is_over(self) -> bool:
-        """Return whether a fleet was logged out: nothing is left but the name."""
+        """Return whether this records a logout: only the registry name is left."""
         return self == Access(registry=self.registry)
 
 
@@ -56,27 +56,27 @@ ANYBODY = Access()
 
 
 def places(image: str) -> tuple[str, ...]:
-    """Return what a login for an image may be for, the narrowest first.
+    """Return the prefixes of an image that a login may apply to, longest first.
 
-    ``ghcr.io/team-a/till`` → itself, ``ghcr.io/team-a``, ``ghcr.io``: some registries
-    have an account for each customer. So do Podman's files (containers-auth.json(5)).
+    ``ghcr.io/team-a/till`` → itself, ``ghcr.io/team-a``, ``ghcr.io``. Some registries
+    have an account per customer. Podman does the same (containers-auth.json(5)).
     """
-    steps = image.split("/")
-    return tuple("/".join(steps[:count]) for count in range(len(steps), 0, -1))
+    segments = image.split("/")
+    return tuple("/".join(segments[:count]) for count in range(len(segments), 0, -1))
 
 
 def chosen(image: str, known: Callable[[str], Access | None]) -> Access | None:
-    """Return how an image's registry is entered, None if nothing was said of it.
+    """Return the access settings for an image, or None if there are none.
 
-    The login for the narrowest place counts. What is asked before a registry is asked
-    for its folders, too.
+    The login with the longest prefix wins. A registry's mirror also applies to longer
+    prefixes.
     """
-    said = (known(place) for place in places(image))
-    found = [each for each in said if each is not None and not each.is_over]
-    if not found:
+    candidates = (known(prefix) for prefix in places(image))
+    logins = [each for each in candidates if each is not None and not each.is_over]
+    if not logins:
         return None
-    mirror = next((each.mirror for each in found if each.mirror), None)
-    return msgspec.structs.replace(found[0], mirror=mirror)
+    mirror = next((each.mirror for each in logins if each.mirror), None)
+    return msgspec.structs.replace(logins[0], mirror=mirror)
 
 
 def chosen_for(
@@ -85,9 +85,9 @@ def chosen_for(
     known: Callable[[str], Access | None],
     scope_of: Callable[[str], str],
 ) -> Access | None:
-    """Return `chosen` for an image that deployments of ``scopes`` use.
+    """Return `select_access` for an image that deployments of ``scopes`` use.
 
-    ``scope_of`` returns the scope that sealed the login of a place. A scope's login
+    ``scope_of`` returns the scope that sealed the login for a prefix. A scope's login
     never overrides a fleet-wide one for an image that another scope uses. It still
     applies where there is no other, because deployments may rely on it.
     """
@@ -100,30 +100,29 @@ def chosen_for(
     return chosen(image, preferred) or chosen(image, known)
 
 
-def registry(place: str) -> str:
-    """Return the registry that one of `places` is at."""
-    return place.partition("/")[0]
+def registry(prefix: str) -> str:
+    """Return the registry part of an image prefix."""
+    return prefix.partition("/")[0]
 
 
 def secret_name(registry: str) -> str:
-    """Return the full name of the secret that holds the `Access` of one of `places`."""
-    shown = re.sub("[^a-z0-9]+", "-", registry.lower()).strip("-")[:NAME_SHOWN]
+    """Return the name of the secret that holds the login for an image prefix."""
+    readable = re.sub("[^a-z0-9]+", "-", registry.lower()).strip("-")[:NAME_SHOWN]
     digest = hashlib.sha256(registry.lower().encode()).hexdigest()[:NAME_DIGITS]
-    return f"{OWNER}/{shown}-{digest}".replace("/-", "/")
+    return f"{OWNER}/{readable}-{digest}".replace("/-", "/")
 
 
 def is_secret_name(name: str) -> bool:
-    """Return whether a secret is a login of ours, and none of a deployment."""
+    """Return whether a secret is a registry login rather than a deployment's."""
     return name.startswith(f"{OWNER}/")
 
 
 def encode(access: Access) -> bytes:
-    """Return what `decode` reads."""
     return msgspec.json.encode(access)
 
 
 def decode(content: bytes) -> Access:
-    """Return what `encode` wrote; raise `WireError` for anything else."""
+    """Decode stored access settings; raise `WireError` if they are invalid."""
     try:
         return msgspec.json.decode(content, type=Access)
     except (msgspec.MsgspecError, UnicodeError, RecursionError):
@@ -132,11 +131,11 @@ def decode(content: bytes) -> Access:
 
 
 def host(registry: str) -> str:
-    """Return where a registry answers, by the name that images give it."""
+    """Return the API host of a registry, given its name in image references."""
     return DOCKER_HUB_HOST if registry == DOCKER_HUB else registry
 
 
 def repository(registry: str, name: str) -> str:
-    """Return the repository of an image; Docker Hub keeps its own in a folder."""
+    """Return an image's repository path; Docker Hub's official ones are in library/."""
     is_short = registry == DOCKER_HUB and "/" not in name
     return f"{DOCKER_HUB_FOLDER}/{name}" if is_short else name

@@ -1,7 +1,7 @@
-"""One HTTP connection to one server, perhaps through a proxy: our errors only.
+"""An HTTP connection to a registry, optionally through a proxy.
 
-A question has to be answered in time, head and body; `Answer.take_time` lets a large
-body take as long as it takes, as long as something comes.
+The timeout covers a response's headers and body together. For a large body,
+`RegistryResponse.use_idle_timeout` allows any duration while data keeps arriving.
 """
 
 import http.client
@@ -16,97 +16,92 @@ from edge.web import client
 from edge.web.proxies import Proxy
 
 CONNECT_WITHIN = 10.0  # seconds, for each address of a name
-ANSWER_WITHIN = 30.0  # seconds; what arrives buys more, see `edge.web.client`
-SILENCE_MAX = 60.0  # seconds without a byte, after which a line counts as broken
+ANSWER_WITHIN = 30.0  # seconds; extended as data arrives, see `edge.web.client`
+SILENCE_MAX = 60.0  # seconds without data after which a download fails
 PLACE_SHOWN = 200  # characters
 BODY_MAX = 4 * 1024 * 1024  # bytes; distribution-spec, "pushing manifests"
 Body = bytes | Iterable[bytes] | None
-"""What is sent; pieces have to come anew each time that they are asked for."""
+"""An iterable body must be repeatable, since the request may be sent again."""
 
 
 class NoTls(Unreachable):
-    """Somebody answers, and does not speak TLS: perhaps it is meant to be plain."""
+    """The server responds but does not use TLS; it may be meant for plain HTTP."""
 
 
 class Origin(NamedTuple):
-    """A server: credentials for one are never shown to another."""
+    """A scheme, host and port; credentials are never sent to another origin."""
 
     scheme: str
     host: str
     port: int
 
     def __str__(self) -> str:
-        """Return ``https://host:port``, without a port that goes without saying."""
+        """Return ``https://host:port``, omitting a default port."""
         host = f"[{self.host}]" if ":" in self.host else self.host
-        usual = self.port == client.DEFAULT_PORTS[self.scheme]
-        return f"{self.scheme}://{host}{'' if usual else f':{self.port}'}"
+        is_default = self.port == client.DEFAULT_PORTS[self.scheme]
+        return f"{self.scheme}://{host}{'' if is_default else f':{self.port}'}"
 
 
 def origin(host: str, *, is_plain: bool) -> Origin:
-    """Return the server at ``host`` or ``host:port``; raise `WireError` for no such."""
+    """Parse ``host`` or ``host:port``; raise `WireError` if it is invalid."""
     scheme = "http" if is_plain else "https"
     return follow(Origin(scheme, "", 0), "/", f"//{host}")[0]
 
 
-def follow(at: Origin, path: str, place: str) -> tuple[Origin, str]:
-    """Return server and path of a place, which may be seen from another (RFC 9110).
+def follow(at: Origin, path: str, location: str) -> tuple[Origin, str]:
+    """Resolve a possibly relative URL into origin and path (RFC 9110).
 
-    Raises `WireError` where it leads to no server.
+    Raises `WireError` if it names no server.
     """
     try:
-        parts = urlsplit(urljoin(f"{at}{path}", place))
+        parts = urlsplit(urljoin(f"{at}{path}", location))
         port = parts.port or client.DEFAULT_PORTS.get(parts.scheme, 0)
     except ValueError:
         parts, port = urlsplit(""), 0
     if not parts.hostname or not port:
-        raise WireError(f"cannot go from {at} to {place[:PLACE_SHOWN]!r}")
+        raise WireError(f"cannot follow {at} to {location[:PLACE_SHOWN]!r}")
     path = (parts.path or "/") + (f"?{parts.query}" if parts.query else "")
     return Origin(parts.scheme, parts.hostname, port), path
 
 
 class Answer:
-    """What a server answers: the head is there, the body comes as it is read."""
+    """An HTTP response whose headers have arrived and whose body is streamed."""
 
     def __init__(self, inner: http.client.HTTPResponse, at: Origin) -> None:
-        """Wrap an answer whose head was read."""
+        """Wrap a response whose headers have been read."""
         self._inner, self._at = inner, at
         self.status = inner.status
 
     def header(self, name: str) -> str:
-        """Return a header, "" without one."""
+        """Return a header's value, or "" if it is absent."""
         return self._inner.getheader(name) or ""
 
     def headers(self, name: str) -> tuple[str, ...]:
-        """Return every header of a name, for those that may come more than once."""
+        """Return all values of a header that may be repeated."""
         return tuple(self._inner.headers.get_all(name) or ())
 
     @property
     def is_read(self) -> bool:
-        """Return whether all of it was read, and the connection is good for more."""
+        """Return whether the body is fully read and the connection can be reused."""
         return self._inner.isclosed() and not self._inner.will_close
 
     def take_time(self) -> None:
-        """Have nothing but silence end the rest of the answer."""
+        """Let the rest of the response take any time, unless it stalls."""
         client.use_idle_timeout(self._inner, SILENCE_MAX)
 
-    def read(self, size: int) -> bytes:
-        """Return up to ``size`` bytes, b"" at the end; raise `Unreachable`."""
-        with _errors(self._at):
-            return self._inner.read(size)
-
     def some(self, size: int) -> bytes:
-        """Return what is there, at least a byte before the end; raise `Unreachable`."""
+        """Read up to ``size`` available bytes, b"" at the end; raise `Unreachable`."""
         with _errors(self._at):
             return self._inner.read1(size)
 
     def whole(self) -> bytes:
-        """Return the body; raise `Unreachable`, `WireError` if it is no short one."""
+        """Read the whole body; raise `Unreachable`, or `WireError` if too large."""
         with _errors(self._at):
             return client.read_body(self._inner, BODY_MAX, self._at)
 
 
 class HttpConnection:
-    """A connection that is open until it is closed; one question after the other."""
+    """A keep-alive HTTP connection that handles one request at a time."""
 
     def __init__(
         self, at: Origin, context: ssl.SSLContext | None, proxy: Proxy | None
@@ -131,11 +126,11 @@ class HttpConnection:
                 raise NoTls(f"{problem} ({error.reason or error})") from error
 
     def __enter__(self) -> Self:
-        """Return itself."""
+        """Return the connection."""
         return self
 
     def __exit__(self, *_: object) -> None:
-        """Close it."""
+        """Close the connection."""
         self.close()
 
     @property
@@ -146,7 +141,7 @@ class HttpConnection:
         return str(address), int(port)
 
     def close(self) -> None:
-        """Close it; a second time is fine."""
+        """Close the connection; this is idempotent."""
         self._inner.close()
 
     def ask(
@@ -156,12 +151,12 @@ class HttpConnection:
         headers: Mapping[str, str],
         body: Body = None,
     ) -> Answer:
-        """Return the answer to a question; read its body before the next."""
-        said = {"User-Agent": "tutti", **self._headers, **headers}
+        """Send a request; read the response's body before sending the next."""
+        merged = {"User-Agent": "tutti", **self._headers, **headers}
         with self._closing_on_error(f"cannot get a response from {self.at}"):
             if self._inner.sock is not None:
                 self._inner.sock.settimeout(ANSWER_WITHIN)
-            self._inner.request(method, self._prefix + path, body=body, headers=said)
+            self._inner.request(method, self._prefix + path, body=body, headers=merged)
             return Answer(self._inner.getresponse(), self.at)
 
     @contextmanager

@@ -1,8 +1,8 @@
-"""Where a repository can be read: at a mirror first, then at the registry itself.
+"""Registry mirrors: a repository is read from its mirror first, then its registry.
 
-A mirror is another registry, or a folder of one, that has the same images: a cache on
-the own network, for example. What comes from there has to have the digest that was
-signed, so it is trusted for nothing but the tags that `edgectl` looks up.
+A mirror is another registry, or a path in one, with the same images, such as a cache on
+the local network. Its content must match the signed digest, so it is trusted only for
+the tags that `edgectl` resolves.
 """
 
 from typing import NamedTuple
@@ -22,24 +22,24 @@ class PullSource(NamedTuple):
 
 
 def places(registry: str, name: str, access: Access) -> tuple[PullSource, ...]:
-    """Return where the repository ``name`` of a registry is read, in this order."""
+    """Return where to pull the repository ``name`` from, in order of preference."""
     repository = accesses.repository(registry, name)
-    found = [PullSource(registry, repository, access)]
+    sources = [PullSource(registry, repository, access)]
     if access.mirror is not None:
         host, _, folder = access.mirror.registry.partition("/")
         path = f"{folder}/{repository}" if folder else repository
-        found.insert(0, PullSource(host, path, access.mirror))
-    return tuple(found)
+        sources.insert(0, PullSource(host, path, access.mirror))
+    return tuple(sources)
 
 
 def behind(access: Access, mirror: str, login: Access) -> Access:
-    """Return a registry's access with a mirror, which is entered with ``login``."""
-    entered = msgspec.structs.replace(login, registry=mirror, mirror=None)
-    return msgspec.structs.replace(access, mirror=entered)
+    """Return a registry's access settings with a mirror that uses ``login``."""
+    mirror_access = msgspec.structs.replace(login, registry=mirror, mirror=None)
+    return msgspec.structs.replace(access, mirror=mirror_access)
 
 
 def renewed(access: Access, login: Access) -> Access:
-    """Return a registry's access with a new login for its mirror, if it is that one."""
+    """Update the login of a registry's mirror, if ``login`` is for that mirror."""
     mirror = access.mirror
     if mirror is None or mirror.registry.partition("/")[0] != login.registry:
         return access

@@ -1,4 +1,4 @@
-"""What a registry's refusal means, and when it makes sense to ask again."""
+"""Turns a registry's error responses into exceptions, with retry delays."""
 
 from email.utils import parsedate_to_datetime
 
@@ -8,79 +8,79 @@ from edge import legible
 from edge.errors import EdgeError, RequestError, TemporaryError
 
 UNAUTHORISED, FORBIDDEN, NOT_FOUND, TOO_MANY, BROKEN = 401, 403, 404, 429, 500
-AGAIN_AFTER = 60.0  # seconds, where a registry names no time
-EPOCH = 1e9  # Docker Hub names an instant where RFC 9110 wants seconds
-WANTS_TLS, LOOKED_AT = b"HTTPS", 1000  # in what servers of Go and nginx say then
+AGAIN_AFTER = 60.0  # seconds
+EPOCH = 1e9  # Docker Hub sends a timestamp where RFC 9110 specifies seconds
+WANTS_TLS, LOOKED_AT = b"HTTPS", 1000  # in Go's and nginx's error pages
 MINUTE, HOUR = 60, 3600  # seconds
 SENTENCE_MAX = 160  # characters
 
 
 class Refusal(msgspec.Struct, frozen=True, kw_only=True):
-    """An answer that is not what was asked for."""
+    """An error response from a registry, with the request that caused it."""
 
     registry: str
     path: str
-    """What was asked for, "" for a token."""
+    """The requested path; "" for a token request."""
     status: int
     said: bytes = b""
     retry_after: str = ""
     has_login: bool = False
 
 
-class _Trouble(msgspec.Struct, frozen=True):
+class _ErrorEntry(msgspec.Struct, frozen=True):
     message: str = ""
 
 
-class _Said(msgspec.Struct, frozen=True):
-    """Errors as distribution-spec has them, or a sentence as token services do."""
+class _ErrorBody(msgspec.Struct, frozen=True):
+    """``errors`` as in distribution-spec, or ``details`` as token services send."""
 
-    errors: tuple[_Trouble, ...] = ()
+    errors: tuple[_ErrorEntry, ...] = ()
     details: str = ""
 
 
-def error(refusal: Refusal, now: float) -> EdgeError:
-    """Return what a refusal is for us; ``now`` in seconds since the epoch."""
-    status, name = refusal.status, refusal.registry
-    sentence = _sentence(refusal.said)
-    said = f": {sentence}" if sentence else ""
+def error(response: Refusal, now: float) -> EdgeError:
+    """Return the exception for an error response; ``now`` is in epoch seconds."""
+    status, name = response.status, response.registry
+    message = _error_message(response.said)
+    detail = f": {message}" if message else ""
     if status in {UNAUTHORISED, FORBIDDEN}:
-        return login(name, has_login=refusal.has_login, said=said)
+        return login(name, has_login=response.has_login, said=detail)
     if status == NOT_FOUND:
-        what = refusal.path.removeprefix("/v2/") or "a token"
-        problem = f"cannot find {what} at {name}: the registry has no such thing"
+        resource = response.path.removeprefix("/v2/") or "a token"
+        problem = f"cannot find {resource} at {name}: it does not exist in the registry"
         return RequestError(status, "not-found", problem)
     if status == TOO_MANY or status >= BROKEN:
-        after = pause(refusal.retry_after, now)
-        problem = f"cannot ask registry {name} now: it answered {status}{said}"
-        advice = f"; try again in {_duration(after)}"
-        if status == TOO_MANY and not refusal.has_login:
+        delay = pause(response.retry_after, now)
+        problem = f"cannot use registry {name} now: it returned HTTP {status}{detail}"
+        advice = f"; try again in {_duration(delay)}"
+        if status == TOO_MANY and not response.has_login:
             advice += f", or log in: {command(name)}"
-        return TemporaryError(problem + advice, retry_after=after)
-    if WANTS_TLS in refusal.said[:LOOKED_AT]:
-        problem = f"cannot ask registry {name} without TLS: it wants that"
+        return TemporaryError(problem + advice, retry_after=delay)
+    if WANTS_TLS in response.said[:LOOKED_AT]:
+        problem = f"cannot use registry {name} without TLS: it requires HTTPS"
         return RequestError(status, "wants-tls", problem)
-    problem = f"cannot ask registry {name}: it answered {status}{said}"
+    problem = f"cannot use registry {name}: it returned HTTP {status}{detail}"
     return RequestError(status, "refused", problem)
 
 
 def login(registry: str, *, has_login: bool, said: str = "") -> RequestError:
-    """Return the error for an account that is missing or not taken."""
+    """Return the error for missing or rejected credentials."""
     if has_login:
-        problem = f"cannot log in at registry {registry}: it refuses our account{said}"
+        problem = f"cannot log in to registry {registry}: credentials rejected{said}"
         advice = f"renew it with {command(registry)}"
         return RequestError(UNAUTHORISED, "login-refused", f"{problem}; {advice}")
-    problem = f"cannot read from registry {registry} without an account{said}"
+    problem = f"cannot read from registry {registry} without logging in{said}"
     advice = f"log in with {command(registry)}"
     return RequestError(UNAUTHORISED, "login-needed", f"{problem}; {advice}")
 
 
 def command(registry: str) -> str:
-    """Return what an operator types."""
+    """Return the `edgectl` command that logs in to a registry."""
     return f"`edgectl registry login {registry}`"
 
 
 def pause(retry_after: str, now: float) -> float:
-    """Return the seconds that ``Retry-After`` asks for: a number, or a date."""
+    """Return the delay in seconds for ``Retry-After``, a number or a date."""
     text = retry_after.strip()
     if text.isdecimal():
         seconds = float(text)
@@ -91,14 +91,16 @@ def pause(retry_after: str, now: float) -> float:
         return AGAIN_AFTER
 
 
-def _sentence(body: bytes) -> str:
-    """Return the registry's own words, fit to be shown."""
+def _error_message(body: bytes) -> str:
+    """Return the registry's own error message, sanitised for display."""
     try:
-        found = msgspec.json.decode(body, type=_Said)
+        parsed = msgspec.json.decode(body, type=_ErrorBody)
     except (msgspec.MsgspecError, UnicodeError, RecursionError):
         return ""
-    words = next((each.message for each in found.errors if each.message), found.details)
-    return legible.line(words, SENTENCE_MAX).rstrip(".")
+    message = next(
+        (each.message for each in parsed.errors if each.message), parsed.details
+    )
+    return legible.line(message, SENTENCE_MAX).rstrip(".")
 
 
 def _duration(seconds: float) -> str:

@@ -159,7 +159,7 @@ def test_another_part_than_asked_for_is_refused():
     with (
         odd(lambda _: wrong) as server,
         Client(server.name, STRANGER, {}) as client,
-        pytest.raises(WireError, match="another part"),
+        pytest.raises(WireError, match="wrong range"),
         client.blob("web", "sha256:1", 5),
     ):
         pass
