@@ -1,6 +1,6 @@
-"""Open this to change how calls to devices are greeted, sealed and paced.
+"""The protocol of remote calls to devices: handshake, encryption and flow control.
 
-A call is one command to one device, with a stream of bytes both ways. Hub and broker
-carry its frames and can read none of them (docs/adr/0014-calls.md). Everything here is
-pure; `node.remote` has the device's end and `edge.ctl.remote` the operator's.
+A call is one command to one device, with a byte stream in each direction. Hub and
+broker forward its frames and cannot read them (docs/adr/0014-calls.md). Everything here
+is pure logic; `node.remote` has the device's end and `edge.ctl.remote` the operator's.
 """

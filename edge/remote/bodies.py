@@ -1,6 +1,7 @@
-"""What each call is about: the bodies of commands, as JSON, for both ends.
+"""The JSON request and response bodies of remote calls, shared by both ends.
 
-A field that a device does not know is refused: it would do something else than asked.
+A device rejects a request with an unknown field, since ignoring it would change what
+the call does.
 """
 
 from typing import Annotated, TypeVar
@@ -14,46 +15,46 @@ from edge.names import Counter, Name, Seconds, ServiceName, Short, SlotName, Tex
 
 SIDE_MAX = 10_000
 Side = Annotated[int, Meta(ge=1, le=SIDE_MAX)]
-"""Characters of a terminal, across or down."""
+"""A terminal's width or height in characters."""
 FilePath = Annotated[str, Meta(pattern=r"\A/[^\0]*\Z", max_length=4096)]
-"""Of a container, from its root."""
+"""An absolute path inside a container or volume."""
 Body = TypeVar("Body", bound=Value)
 
 
 class OfReplica(Value, frozen=True):
-    """Every call to a container says whose it is."""
+    """Base class of requests that target one replica's container."""
 
     slot: SlotName
 
 
 class Size(Value, frozen=True):
-    """How large a terminal is."""
+    """A terminal's size in characters."""
 
     columns: Side = 80
     rows: Side = 24
 
 
 class Execute(OfReplica, frozen=True):
-    """Run a command in a container, with a terminal if it has a size."""
+    """Run a command in a container, with a terminal if a size is given."""
 
     command: Annotated[tuple[Text, ...], Meta(min_length=1, max_length=1024)]
     terminal: Size | None = None
     kind: Short = ""
-    """What the terminal calls itself, for ``TERM``."""
+    """The terminal type, for ``TERM``."""
     has_input: bool = False
 
 
 class Restart(OfReplica, frozen=True):
-    """Stop a container as it wants to be stopped, and have it started again."""
+    """Stop a container gracefully and start it again."""
 
 
 class RunJob(OfReplica, frozen=True):
-    """Start a job now; send what it writes, and its exit code at the end."""
+    """Start a job now, and stream its output and exit code."""
 
     has_message: bool = False
-    """Whether the operator sends a message for it first."""
+    """Whether the operator first sends an input message for the job."""
     again: Text = ""
-    """The run whose message it gets once more."""
+    """The run whose message is replayed."""
 
 
 class CopyOut(OfReplica, frozen=True):
@@ -63,37 +64,37 @@ class CopyOut(OfReplica, frozen=True):
 
 
 class CopyIn(OfReplica, frozen=True):
-    """Take a tar archive into a container.
+    """Extract a tar archive into a container.
 
-    The device first sends a `Landing`; all that the archive holds is below one name.
+    The device first sends a `CopyTarget`. The archive has a single top-level name.
     """
 
     path: FilePath
 
 
 class OfVolume(Value, frozen=True):
-    """Every call to a volume says whose it is."""
+    """Base class of requests that target one volume."""
 
     deployment: Name
     volume: Name
 
     @property
     def title(self) -> str:
-        """Return what people call it."""
+        """Return the volume's name for messages."""
         return f"volume {self.deployment}/{self.volume}"
 
 
 class CopyVolume(OfVolume, frozen=True):
-    """As `CopyOut` or `CopyIn`, with a path from the root of a volume."""
+    """Copy into or out of a volume; ``path`` is relative to its root."""
 
     path: FilePath
 
 
 class ListVolumes(Value, frozen=True):
-    """Answer with `KeptVolumes`."""
+    """List a device's volumes; the response is a `VolumeListing`."""
 
     has_sizes: bool = False
-    """Counting looks at every file."""
+    """Whether to measure sizes, which visits every file."""
 
 
 class KeptVolume(msgspec.Struct, frozen=True, kw_only=True):
@@ -104,48 +105,48 @@ class KeptVolume(msgspec.Struct, frozen=True, kw_only=True):
     size: Counter | None = None
     """Bytes, None where they were not counted."""
     used_by: tuple[SlotName, ...] = ()
-    """Replicas that have their place there and mount it, whether or not they run."""
+    """Replicas assigned to the device that mount it, running or not."""
 
 
 class KeptVolumes(msgspec.Struct, frozen=True, kw_only=True):
-    """Those of a device that the operator reaches."""
+    """The volumes of a device that are within the operator's scope."""
 
     volumes: tuple[KeptVolume, ...] = ()
 
 
 class ReadLogs(Value, frozen=True, kw_only=True):
-    """Send what all containers of a device wrote, and what it decided itself."""
+    """Stream the logs of all containers of a device, and its own event log."""
 
     lines: Counter | None = None
-    """So many of each, None for all that is kept."""
+    """The number of lines per source; None for all that are stored."""
     since: Seconds | None = None
-    """None older than so many seconds, by the device's clock."""
+    """The maximum age of lines in seconds, by the device's clock."""
     follow: bool = False
-    """Whether to go on with what will be written."""
+    """Whether to keep streaming new lines."""
     after: Annotated[dict[Short, Short], Meta(max_length=256)] = msgspec.field(
         default_factory=dict
     )
-    """Source → the last mark that came of it: what an earlier call did not bring."""
+    """Source → the last cursor received, to resume after an earlier call."""
 
 
 class ReadLog(ReadLogs, frozen=True, kw_only=True):
-    """Send what the containers of one replica wrote."""
+    """Stream the logs of one replica's containers."""
 
     slot: SlotName
 
 
 class Describe(Value, frozen=True):
-    """Send what a bug report needs to know of the device, as one JSON object."""
+    """Send the device's diagnostics for a bug report, as one JSON object."""
 
     events: Counter = 0
-    """So many of its newest."""
+    """How many of its newest events to include."""
 
 
 class Landing(Value, frozen=True):
-    """What is at a path that something is copied to."""
+    """Describes the destination path of a copy."""
 
     is_folder: bool = False
-    """Then the copy comes into it, under its own name."""
+    """If set, the copy is placed inside the folder under its own name."""
 
 
 class Forward(OfReplica, frozen=True):
@@ -155,40 +156,40 @@ class Forward(OfReplica, frozen=True):
 
 
 class Reach(OfReplica, frozen=True):
-    """Connect to a service as this container would; answer with `Attempts`."""
+    """Connect to a service as this container would; returns `ConnectionAttempts`."""
 
     service: ServiceName
 
 
 class Attempt(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """A connection to one replica of a service."""
+    """The result of connecting to one replica of a service."""
 
     port: int
     address: str
     node: str = ""
-    """The device that has it: "" for the one that tried, and for another site."""
+    """The replica's device; "" for the calling device and for another site."""
     seconds: float | None = None
-    """Until it stood, None where it never did."""
+    """The time to connect; None if the connection failed."""
     problem: str = ""
 
 
 class Attempts(msgspec.Struct, frozen=True, kw_only=True):
-    """Every connection that was tried."""
+    """The results of connecting to each replica of a service."""
 
     tried: tuple[Attempt, ...] = ()
 
 
 def read(body: str | bytes, shape: type[Body]) -> Body:
-    """Return a body; raise `WireError` for one of another shape."""
+    """Decode a request body; raise `WireError` if it does not match ``shape``."""
     try:
         return msgspec.json.decode(body, type=shape)
     except (msgspec.MsgspecError, UnicodeError, RecursionError) as error:
-        problem = f"cannot do what was asked: {error}"
+        problem = f"cannot read the request: {error}"
         raise WireError(f"{problem}; is this device's edge-node older?") from error
 
 
 def slot_of(body: str) -> str:
-    """Return whose container a body is about."""
+    """Return the replica slot that a request body targets."""
 
     class _Any(msgspec.Struct):
         slot: SlotName
@@ -196,4 +197,4 @@ def slot_of(body: str) -> str:
     try:
         return msgspec.json.decode(body, type=_Any).slot
     except (msgspec.MsgspecError, UnicodeError, RecursionError) as error:
-        raise WireError(f"cannot tell whose container is meant: {error}") from error
+        raise WireError(f"cannot identify the target container: {error}") from error

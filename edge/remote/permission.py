@@ -1,9 +1,10 @@
-"""Whether a command counts: who signed it, for whom, and how far their scope reaches.
+"""Authorises remote calls by their signers, target device and scope.
 
-The rules are those of a deployment, for whoever may deploy a workload could have it do
-the same: a scope reaches the containers of its own deployments, on its own devices, and
-of those with rights on the device itself only with ``host``. What is no container's
-takes an operator without a scope. A volume is its deployment's, also after that ended.
+The rules are those for deployments, since an operator who may deploy a workload could
+make it do the same. A scope covers the containers of its own deployments on its own
+devices, and those with host access only with ``host``. Anything that is not about a
+container needs an unscoped operator. A volume belongs to its deployment, even after
+that is deleted.
 """
 
 from dataclasses import dataclass
@@ -20,17 +21,17 @@ from edge.trust.claim import Claim
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Permission:
-    """A command that is genuine, and who signed it."""
+    """A command with valid signatures, and its signers."""
 
     command: Command
     operators: str
-    """Their names, as root knows them."""
+    """The signers' names, as in the trust document."""
     claim: Claim
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Subject:
-    """The workload whose container is reached, as it was signed."""
+    """The deployment and workload that a remote call accesses."""
 
     deployment: str
     workload: Workload | None
@@ -38,16 +39,16 @@ class Subject:
 
     @property
     def has_host_rights(self) -> bool:
-        """Return whether it reaches the device itself."""
+        """Return whether the workload has access to the host."""
         return self.workload is not None and bool(host.problem(self.workload))
 
 
 def read(
     data: bytes, ledger: Ledger, now: float, *, nonce: str, key: str
 ) -> Permission:
-    """Return a command that operators signed for this device and this very call.
+    """Verify that operators signed a command for this device and this call.
 
-    ``nonce`` and ``key`` are the two fresh keys of the call. Raises `TrustError`.
+    ``nonce`` and ``key`` are the call's two ephemeral keys. Raises `TrustError`.
     """
     try:
         sealed = envelope.decode(data)
@@ -64,48 +65,48 @@ def read(
     )
     signed = authority.operators(ledger, signers, claim.judged_at)
     if isinstance(signed, Refused):
-        raise TrustError(signed.reason, f"cannot obey: {signed.problem}")
+        raise TrustError(signed.reason, f"call rejected: {signed.problem}")
     if not isinstance(document, Command):
-        raise TrustError("wrong-kind", "cannot obey: this is no command")
-    said = (document.fleet, document.device, document.nonce, document.key)
-    if said != (ledger.fleet, ledger.me, nonce, key):
-        raise TrustError("wrong-recipient", "cannot obey: it is for another call")
+        raise TrustError("wrong-kind", "call rejected: this is not a command")
+    addressed_to = (document.fleet, document.device, document.nonce, document.key)
+    if addressed_to != (ledger.fleet, ledger.me, nonce, key):
+        raise TrustError("wrong-recipient", "call rejected: it is for another call")
     names = few(each.name for each in signed)
     return Permission(command=document, operators=names, claim=claim)
 
 
 def demand(permission: Permission, subject: Subject | None) -> None:
-    """Raise `TrustError` unless enough signers reach a workload, or the device."""
+    """Raise `TrustError` unless enough signers cover the workload, or the device."""
     ledger = permission.claim.ledger
     if subject is None:
-        reach: Reach = authority.is_fleet_wide
-        beyond = "that takes an operator without a scope"
+        covers: Reach = authority.is_fleet_wide
+        problem = "it requires an operator without a scope"
     else:
-        reach = _reach(ledger, subject)
-        part = f"/{subject.workload.name}" if subject.workload else ""
-        beyond = f"{subject.deployment}{part} is beyond the scope"
-        beyond += ", or has rights on the device" if subject.has_host_rights else ""
-    refused = authority.consent(permission.claim, reach, beyond)
+        covers = _scope_check(ledger, subject)
+        suffix = f"/{subject.workload.name}" if subject.workload else ""
+        problem = f"{subject.deployment}{suffix} is beyond the scope"
+        problem += ", or has host access" if subject.has_host_rights else ""
+    refused = authority.consent(permission.claim, covers, problem)
     if refused is not None:
-        raise TrustError(refused.reason, f"cannot obey: {refused.problem}")
+        raise TrustError(refused.reason, f"call rejected: {refused.problem}")
 
 
 def reaches(permission: Permission, subject: Subject) -> bool:
-    """Return whether `demand` would let it pass."""
-    reach = _reach(permission.claim.ledger, subject)
-    return authority.consent(permission.claim, reach, "") is None
+    """Return whether `require_authorised` would succeed."""
+    covers = _scope_check(permission.claim.ledger, subject)
+    return authority.consent(permission.claim, covers, "") is None
 
 
-def _reach(ledger: Ledger, subject: Subject) -> Reach:
+def _scope_check(ledger: Ledger, subject: Subject) -> Reach:
     owner = ledger.owner(f"deployment/{subject.deployment}")
-    word = ledger.word_on(ledger.me)
-    site, labels = (word.site, word.labels) if word else ("", {})
-    is_open = not subject.has_host_rights
+    source = ledger.word_on(ledger.me)
+    site, labels = (source.site, source.labels) if source else ("", {})
+    is_confined = not subject.has_host_rights
 
-    def reach(scope: Scope) -> bool:
+    def covers(scope: Scope) -> bool:
         if authority.is_fleet_wide(scope):
             return True
         is_own = owner == scope.name and authority.covers_device(scope, site, labels)
-        return is_own and (is_open or host.covers(scope))
+        return is_own and (is_confined or host.covers(scope))
 
-    return reach
+    return covers

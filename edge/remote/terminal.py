@@ -1,6 +1,6 @@
-"""What goes through the stream of ``exec``: which of a program's streams it is.
+"""Multiplexes stdin, stdout, stderr, resizes and the exit code in an ``exec`` stream.
 
-The first byte of a piece says what the rest is.
+The first byte of each chunk gives its type.
 """
 
 from edge.errors import WireError
@@ -8,30 +8,30 @@ from edge.remote.bodies import SIDE_MAX, Size
 
 INPUT, OUTPUT, ERRORS, RESIZED, ENDED = (bytes([each]) for each in range(5))
 CONTENT_MAX = 16 * 1024 - 1
-"""Bytes of output in a piece: one less than a piece has."""
+"""Bytes of output per chunk, leaving one for the type."""
 
 
 def resized(size: Size) -> bytes:
-    """Return the piece that says how large the terminal is now."""
+    """Return the chunk that announces a new terminal size."""
     sides = (size.columns, size.rows)
     return RESIZED + b"".join(each.to_bytes(2, "big") for each in sides)
 
 
 def size(content: bytes) -> Size:
-    """Return what a piece says of the terminal; raise `WireError` for nonsense."""
+    """Decode a terminal size; raise `WireError` if it is invalid."""
     columns, rows = (int.from_bytes(content[at : at + 2], "big") for at in (0, 2))
     if len(content) != 4 or not (0 < columns <= SIDE_MAX and 0 < rows <= SIDE_MAX):  # noqa: PLR2004 - two sides
-        raise WireError("cannot set the size of a terminal: it has none")
+        raise WireError("cannot resize the terminal: invalid size")
     return Size(columns=columns, rows=rows)
 
 
 def ended(code: int) -> bytes:
-    """Return the last piece: the exit code."""
+    """Return the final chunk, which carries the exit code."""
     return ENDED + str(code).encode()
 
 
 def exit_code(content: bytes) -> int:
-    """Return the exit code in a last piece."""
+    """Decode the exit code in a final chunk."""
     if not content.isdigit():
-        raise WireError("cannot read how a command ended")
+        raise WireError("cannot read the command's exit code")
     return int(content[:9])

@@ -37,5 +37,5 @@ def test_another_shape_is_refused(body):
 @pytest.mark.parametrize("body", ["", "{}", '{"slot":"x"}', "[" * 5000])
 def test_a_body_without_a_replica_is_refused(body):
     """Nobody could say whether it is allowed."""
-    with pytest.raises(WireError, match="whose container"):
+    with pytest.raises(WireError, match="target container"):
         bodies.slot_of(body)

@@ -38,7 +38,7 @@ def test_both_ends_have_the_same_key_afterwards():
 )
 def test_nobody_answers_in_the_place_of_a_device(content):
     """Not even the hub, or a neighbour."""
-    with pytest.raises(TrustError, match="somebody else"):
+    with pytest.raises(TrustError, match="not signed by it"):
         greeting.introduced(CALL, OPERATOR, content, N1.keys.sign)
 
 
@@ -51,4 +51,4 @@ def test_a_greeting_needs_a_key_that_keeps_a_secret(content):
 
 def test_a_fresh_key_shows_only_its_public_half():
     """Keys do not end up in logs."""
-    assert repr(OPERATOR) == f"FreshKey({OPERATOR.public})"
+    assert repr(OPERATOR) == f"EphemeralKey({OPERATOR.public})"

@@ -57,7 +57,7 @@ def test_a_lost_part_ends_the_call():
 def test_nobody_hears_his_own_words_from_the_hub():
     """Both ends have one key."""
     operator, _ = ends()
-    with pytest.raises(WireError, match="others"):
+    with pytest.raises(WireError, match="not from the peer"):
         operator.hear(operator.piece(b"ls"))
 
 
@@ -87,7 +87,7 @@ def test_who_sends_more_than_there_is_room_for_is_cut_off():
     piece = bytes(line.PIECE_MAX)
     while operator.can_send(piece):
         device.hear(operator.piece(piece))
-    with pytest.raises(WireError, match="room"):
+    with pytest.raises(WireError, match="flow control"):
         device.hear(operator.piece(piece))
 
 

@@ -79,7 +79,7 @@ def test_everything_else_is_refused(changes):
 
 def test_other_documents_are_no_commands():
     """Though an operator signed them."""
-    with pytest.raises(TrustError, match="no command"):
+    with pytest.raises(TrustError, match="not a command"):
         permission.read(a.signed(a.deployment()), ledger(), a.NOW, nonce=NONCE, key=KEY)
 
 
