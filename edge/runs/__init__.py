@@ -1,1 +1,1 @@
-"""Open this to change when work that ends begins, and what its runs are called."""
+"""Jobs: their schedules, dependencies, message triggers and run history."""

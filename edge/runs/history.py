@@ -1,4 +1,4 @@
-"""What came of the runs of jobs, read off the events that devices told."""
+"""Builds the history of job runs from device events."""
 
 from collections.abc import Iterable
 
@@ -12,7 +12,7 @@ FAILED = frozenset({"failed", "interrupted"})
 
 
 class RunRow(Struct, frozen=True, kw_only=True):
-    """One run on one device, as of its last word."""
+    """One job run on one device, as of its latest event."""
 
     run: str
     node: str
@@ -24,20 +24,20 @@ class RunRow(Struct, frozen=True, kw_only=True):
     took: float
     """Seconds that its last attempt ran."""
     at: float
-    """When that was over, in seconds since the epoch."""
+    """When the last attempt ended, in seconds since the epoch."""
     text: str
 
     @property
     def has_failed(self) -> bool:
-        """Return whether nobody tries it again, and it is not done."""
+        """Return whether the run failed and will not be retried."""
         return self.outcome in FAILED
 
 
 def rows(events: Iterable[Event]) -> tuple[RunRow, ...]:
-    """Return the runs that these events tell of, by their last word, oldest first."""
+    """Return one row per job run, from its latest event, oldest first."""
     last: dict[tuple[str, str], RunRow] = {}
-    for each in merged(event for event in events if event.kind == KIND):
-        # What was missed has no name: each such word stands for itself.
+    for each in merged(e for e in events if e.kind == KIND):
+        # A missed run has no name, so each such event gets its own row.
         key = (each.run or str(each.id), each.node)
         last.pop(key, None)
         last[key] = RunRow(

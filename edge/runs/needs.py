@@ -1,7 +1,8 @@
-"""What a workload waits for: ``store``, ``migrate``, ``send:failed``.
+"""Dependencies between workloads (``needs``): ``store``, ``migrate``, ``send:failed``.
 
-A service is awaited until it is healthy, a job until it ended with 0, or failed. All of
-it is on one device, which therefore needs nobody to tell it so.
+A workload waits until a service is healthy, or until a job has succeeded or failed. All
+of them run on one device, so no coordination is needed. A job that depends on another
+job is a *step*, and belongs to that job's run.
 """
 
 from collections.abc import Iterable, Mapping
@@ -15,38 +16,38 @@ from edge.model import Workload
 Outcome = Literal["done", "failed"]
 FAILED = ":failed"
 PLACE = ("replicas", "every", "failover", "rejoin", "require", "prefer", "sites")
-"""What says where a workload is."""
+"""The workload fields that determine its placement."""
 
 
 class Need(NamedTuple):
-    """One word of ``needs``."""
+    """One entry of ``needs``: a workload, and the outcome to wait for."""
 
     workload: str
     outcome: Outcome = "done"
 
 
-def read(word: str) -> Need:
-    """Return what a word means."""
-    name = word.removesuffix(FAILED)
-    return Need(name, "failed" if name != word else "done")
+def read(entry: str) -> Need:
+    """Parse one entry of ``needs``."""
+    name = entry.removesuffix(FAILED)
+    return Need(name, "failed" if name != entry else "done")
 
 
 def jobs(workload: Workload, jobs: Iterable[str]) -> tuple[Need, ...]:
-    """Return which of these jobs a workload waits for."""
+    """Return the workload's dependencies on any of these jobs."""
     known = frozenset(jobs)
     return tuple(need for each in workload.needs if (need := read(each))[0] in known)
 
 
 def is_step(workload: Workload, jobs: Iterable[str]) -> bool:
-    """Return whether a job is a step: it runs after others, in their run."""
+    """Return whether a workload is a step: a job that depends on another job."""
     known = frozenset(jobs)
     return workload.run is not None and any(read(e)[0] in known for e in workload.needs)
 
 
 def circle(needed: Mapping[str, Iterable[str]]) -> tuple[str, ...]:
-    """Return workloads that wait for each other, in order; none is the usual answer.
+    """Return the workloads of a dependency cycle in order, or () if there is none.
 
-    ``needed`` is for each workload by name what it waits for.
+    ``needed`` maps each workload's name to the names that it depends on.
     """
     settled: set[str] = set()
     for start in needed:
@@ -67,20 +68,20 @@ def circle(needed: Mapping[str, Iterable[str]]) -> tuple[str, ...]:
 
 
 def rank(workloads: Mapping[str, Workload], name: str) -> int:
-    """Return how many others have to be there before a workload may start."""
-    seen, left = {name}, [name]
-    while left:
-        known = workloads.get(left.pop())
+    """Return how many workloads one depends on, directly or indirectly."""
+    seen, pending = {name}, [name]
+    while pending:
+        known = workloads.get(pending.pop())
         more = {read(e).workload for e in known.needs} - seen if known else set()
         seen |= more
-        left += more
+        pending += more
     return len(seen) - 1
 
 
-def shares_place(one: Workload, other: Workload) -> bool:
-    """Return whether every device with one of them has the other one, too."""
-    is_on_all = bool(one.every) and one.every != "site"
-    return is_on_all and (one.every, one.require, one.sites) == (
+def shares_place(workload: Workload, other: Workload) -> bool:
+    """Return whether every device that runs one workload also runs the other."""
+    is_on_all = bool(workload.every) and workload.every != "site"
+    return is_on_all and (workload.every, workload.require, workload.sites) == (
         other.every,
         other.require,
         other.sites,
@@ -88,7 +89,7 @@ def shares_place(one: Workload, other: Workload) -> bool:
 
 
 class Fault(NamedTuple):
-    """What is wrong with one word of a workload's ``needs``."""
+    """A problem with one entry of a workload's ``needs``."""
 
     workload: str
     position: int
@@ -96,52 +97,56 @@ class Fault(NamedTuple):
 
 
 def fault(workloads: Mapping[str, Workload], *, is_together: bool) -> Fault | None:
-    """Return what is wrong between the workloads of a file, None for nothing.
+    """Return the first invalid dependency among a manifest's workloads, or None.
 
-    ``is_together``: one device has all of them.
+    ``is_together`` means that all of them are placed on one device.
     """
-    ended = [name for name, each in workloads.items() if each.run is not None]
-    for name, own in workloads.items():
-        for position, need in enumerate(map(read, own.needs)):
-            if problem := _problem(own, need, workloads):
+    job_names = [name for name, each in workloads.items() if each.run is not None]
+    for name, workload in workloads.items():
+        for position, need in enumerate(map(read, workload.needs)):
+            if problem := _dependency_problem(workload, need, workloads):
                 return Fault(name, position, problem)
-        if is_step(own, ended) and own.run and not own.run.is_once:
-            key = "at" if own.run.at else "called"
-            problem = "cannot have a cause of its own beside `needs`"
-            return Fault(name, 0, f"{problem}: leave `{key}` out")
-    found = circle({n: [read(e)[0] for e in w.needs] for n, w in workloads.items()})
-    if found:
-        steps = ", which needs ".join(found[1:])
-        return Fault(found[0], 0, f"cannot ever start: {found[0]} needs {steps}")
-    return _unmatched(workloads, ended) or (None if is_together else _apart(workloads))
+        if is_step(workload, job_names) and workload.run and not workload.run.is_once:
+            key = "at" if workload.run.at else "called"
+            problem = "cannot have both `needs` and its own trigger"
+            return Fault(name, 0, f"{problem}: remove `{key}`")
+    cycle = circle({n: [read(e)[0] for e in w.needs] for n, w in workloads.items()})
+    if cycle:
+        steps = ", which needs ".join(cycle[1:])
+        return Fault(cycle[0], 0, f"cannot ever start: {cycle[0]} needs {steps}")
+    return _find_split_run(workloads, job_names) or (
+        None if is_together else _find_not_colocated(workloads)
+    )
 
 
-def _unmatched(workloads: Mapping[str, Workload], ended: list[str]) -> Fault | None:
-    """Return a step whose jobs never meet in one run."""
-    for name, own in workloads.items():
-        leads = {first(each.workload, workloads) for each in jobs(own, ended)}
-        runs = [workloads[each].run for each in leads]
-        if len(leads) > 1 and not all(run and run.is_once for run in runs):
-            both = " and ".join(sorted(leads))
-            problem = f"cannot wait for two runs at once: {both} are started apart"
-            return Fault(name, 0, f"{problem}; have one of them need the other")
+def _find_split_run(
+    workloads: Mapping[str, Workload], job_names: list[str]
+) -> Fault | None:
+    """Find a step whose dependencies are never part of the same run."""
+    for name, workload in workloads.items():
+        roots = {first(each.workload, workloads) for each in jobs(workload, job_names)}
+        runs = [workloads[each].run for each in roots]
+        if len(roots) > 1 and not all(run and run.is_once for run in runs):
+            both = " and ".join(sorted(roots))
+            problem = f"cannot wait for two runs at once: {both} start separately"
+            return Fault(name, 0, f"{problem}; make one of them need the other")
     return None
 
 
 def first(name: str, workloads: Mapping[str, Workload]) -> str:
-    """Return the job that begins the run of another one."""
-    left = {other for other, each in workloads.items() if each.run is not None}
-    while before := jobs(workloads[name], left):
+    """Return the job that starts the run that a step belongs to."""
+    unvisited = {other for other, each in workloads.items() if each.run is not None}
+    while before := jobs(workloads[name], unvisited):
         name = before[0].workload
-        left.remove(name)  # a circle ends, too
+        unvisited.remove(name)  # also terminates on a cycle
     return name
 
 
-def _apart(workloads: Mapping[str, Workload]) -> Fault | None:
-    for name, own in workloads.items():
-        for position, word in enumerate(own.needs):
-            other = read(word).workload
-            if not shares_place(own, workloads[other]):
+def _find_not_colocated(workloads: Mapping[str, Workload]) -> Fault | None:
+    for name, workload in workloads.items():
+        for position, entry in enumerate(workload.needs):
+            other = read(entry).workload
+            if not shares_place(workload, workloads[other]):
                 problem = f"cannot wait for {other}: it may be on another device"
                 advice = "write together = true at the top of the file"
                 return Fault(name, position, f"{problem}; {advice}")
@@ -151,42 +156,48 @@ def _apart(workloads: Mapping[str, Workload]) -> Fault | None:
 def placed(
     workloads: Mapping[str, Workload], unplaced: Iterable[str]
 ) -> dict[str, Workload]:
-    """Return these with each step where the job is that it waits for first.
+    """Give each step the placement of the first job that it depends on.
 
-    ``unplaced`` are those that say nothing themselves of where they are.
+    ``unplaced`` names the workloads that have no placement settings of their own.
     """
-    ended = [name for name, each in workloads.items() if each.run is not None]
-    found, left = dict(workloads), set(unplaced)
+    job_names = [name for name, step in workloads.items() if step.run is not None]
+    result, pending = dict(workloads), set(unplaced)
     for start in workloads:
-        name, way = start, [start]
-        while name in left and (steps := jobs(found[name], ended)):
+        name, chain = start, [start]
+        while name in pending and (steps := jobs(result[name], job_names)):
             name = steps[0].workload
-            if name in way:
-                break  # a circle, which is refused
-            way.append(name)
-        for each in reversed(way[:-1]):
-            found[each] = _beside(found[each], found[name])
-            left.discard(each)
-    return found
+            if name in chain:
+                break  # a cycle, which is rejected elsewhere
+            chain.append(name)
+        for step in reversed(chain[:-1]):
+            result[step] = _with_placement_of(result[step], result[name])
+            pending.discard(step)
+    return result
 
 
-def _beside(own: Workload, other: Workload) -> Workload:
+def _with_placement_of(workload: Workload, other: Workload) -> Workload:
     same = {key: getattr(other, key) for key in PLACE}
-    return structs.replace(own, **same)
+    return structs.replace(workload, **same)
 
 
-def _problem(own: Workload, need: Need, known: Mapping[str, Workload]) -> str:
+def _dependency_problem(
+    workload: Workload, need: Need, known: Mapping[str, Workload]
+) -> str:
     other = known.get(need.workload)
     if other is None:
-        near = nearest(need.workload, known)
-        hint = f"did you mean {near}?" if near else "name a workload of this file"
-        return f"cannot wait for {need.workload}, which is not here: {hint}"
+        suggestion = nearest(need.workload, known)
+        hint = (
+            f"did you mean {suggestion}?"
+            if suggestion
+            else "name a workload of this file"
+        )
+        return f"cannot wait for {need.workload}, which is not defined: {hint}"
     if need.outcome == "failed" and other.run is None:
-        problem = f"cannot wait until {need.workload} failed: it is no job"
+        problem = f"cannot wait for {need.workload} to fail: it is not a job"
         return f"{problem}; write run = {{}} there"
-    if own.run is None and need.outcome == "failed":
-        return "cannot have a service wait for a failure: write run = {} for it"
-    if own.run is None and other.run is not None and not other.run.is_once:
-        problem = f"cannot have a service wait for {need.workload}, which is due later"
-        return f"{problem}: only for a job with run = {{}}"
+    if workload.run is None and need.outcome == "failed":
+        return "cannot make a service wait for a failure: write run = {} for it"
+    if workload.run is None and other.run is not None and not other.run.is_once:
+        problem = f"cannot make a service wait for {need.workload}, which has a trigger"
+        return f"{problem}: it can only wait for a job with run = {{}}"
     return ""

@@ -1,12 +1,11 @@
-"""At which moments a job is due: a crontab, in a zone of the world.
+"""Cron schedules of jobs, with time zones, jitter and missed runs.
 
-Summer time: a daily job runs once a day. A time that the clock skips counts as if it
-had not been skipped (02:30 becomes 03:30), one that comes twice counts the first time.
-Where every hour counts (``*`` or a step in the field for hours), hours that really pass
-do: such a job runs 23 or 25 times on the days of the change.
+Across daylight saving changes a daily job runs once a day. A skipped time runs as if
+the clock had not changed (02:30 becomes 03:30), and a repeated time runs the first
+time. A job with ``*`` or a step in the hour field follows elapsed hours, so it runs 23
+or 25 times on those days.
 
-Each device begins at a moment of its own within ``spread``, which follows from its
-name.
+Each device starts at its own offset within ``spread``, derived from its name.
 """
 
 from collections.abc import Iterator
@@ -23,33 +22,33 @@ from edge.rollout.waves import lot
 
 MINUTES_OF_DAY = 24 * 60
 MISSED_MAX = 1_000
-"""More are not counted: a device may have been away for years."""
+"""Counting stops here, since a device may have been off for years."""
 MOMENT = "%Y-%m-%dT%H:%MZ"
-"""How a moment is written, in the name of its run: ``2026-12-18T02:00Z``."""
+"""The format of the scheduled time in a run's name: ``2026-12-18T02:00Z``."""
 EXACT_MOMENT = "%Y-%m-%dT%H:%M:%SZ"
 
 
 class Due(Struct, frozen=True, kw_only=True):
-    """What is due at one moment of the clock; all in seconds since the epoch."""
+    """A job's due, missed and next runs; times are in seconds since the epoch."""
 
     moment: float | None = None
-    """The one that is to be run now."""
+    """The scheduled time of the run to start now."""
     missed: int = 0
-    """How many others have passed since the last one that was dealt with."""
+    """How many other scheduled times have passed since the last handled one."""
     handled: float
-    """The newest moment that is dealt with once this is."""
+    """The newest scheduled time that counts as handled after this."""
     next_at: float | None = None
-    """When there is something due again."""
+    """When the next run is due."""
 
 
 def due(run: Run, handled: float, now: float, node: str) -> Due:
-    """Return what is due ``now``, after everything up to ``handled`` was dealt with.
+    """Return what is due at ``now``, given that runs up to ``handled`` were handled.
 
-    Only the newest moment that is past is run, and only while it is not older than
-    ``late``. The others are missed: they are counted, and never caught up with.
+    Only the most recent scheduled time is run, and only if it is not older than
+    ``late``. Earlier ones are counted as missed and never made up.
     """
     delay = own_delay(run, node)
-    past = _back(run, now - delay, handled)
+    past = _times_backwards(run, now - delay, handled)
     newest = next(past, None)
     coming = after(run, now - delay)
     next_at = None if coming is None else coming + delay
@@ -62,40 +61,42 @@ def due(run: Run, handled: float, now: float, node: str) -> Due:
 
 
 def own_delay(run: Run, node: str) -> float:
-    """Return how many seconds after each moment the device begins."""
+    """Return this device's fixed delay after each scheduled time, in seconds."""
     return run.spread * lot(run.at, node) / WHOLE
 
 
 def after(run: Run, at: float) -> float | None:
-    """Return the next moment later than ``at``, None for never."""
-    return windows.first_after(at, run.zone, lambda day: _of_day(run.at, run.zone, day))
+    """Return the first scheduled time after ``at``, or None if there is none."""
+    return windows.first_after(
+        at, run.zone, lambda day: _times_on(run.at, run.zone, day)
+    )
 
 
 def problem(run: Run) -> str:
-    """Return why these times cannot be used here, a sentence, or ""."""
+    """Return why a job's schedule is invalid on this machine, or ""."""
     try:
-        read = crontab.read(run.at)
+        schedule = crontab.read(run.at)
     except ValueError as error:
         return str(error)
-    if read.is_never:
+    if schedule.is_never:
         return f"{run.at!r} is never due: no year has such a day"
     if not windows.is_zone(run.zone):
-        return f"nobody here knows the zone {run.zone!r}; write one as Europe/Berlin"
-    pause = _shortest_pause(read)
-    if run.spread >= pause:
-        problem = f"spread ({run.spread:g} s) must be shorter than the pause between"
-        return f"{problem} two times ({pause:g} s)"
+        return f"unknown time zone {run.zone!r}; write one such as Europe/Berlin"
+    interval = _shortest_interval(schedule)
+    if run.spread >= interval:
+        problem = f"spread ({run.spread:g} s) must be shorter than the time between"
+        return f"{problem} two runs ({interval:g} s)"
     return ""
 
 
 def written(moment: float, *, exactly: bool = False) -> str:
-    """Return a moment as the names of runs have it, ``exactly`` to the second."""
-    shape = EXACT_MOMENT if exactly else MOMENT
-    return datetime.fromtimestamp(max(0.0, moment), UTC).strftime(shape)
+    """Format a time as in run names; ``exactly`` includes the seconds."""
+    pattern = EXACT_MOMENT if exactly else MOMENT
+    return datetime.fromtimestamp(max(0.0, moment), UTC).strftime(pattern)
 
 
 def moment(text: str) -> float:
-    """Return the moment in the name of a run, 0.0 for a name without one."""
+    """Parse the time in a run's name; return 0.0 if it is not a time."""
     try:
         return datetime.strptime(text, MOMENT).replace(tzinfo=UTC).timestamp()
     except ValueError:
@@ -103,49 +104,49 @@ def moment(text: str) -> float:
 
 
 def local(moment: float, zone: str) -> str:
-    """Return a moment as clocks of a zone show it: ``2026-12-18 02:00``."""
+    """Format a time in a time zone: ``2026-12-18 02:00``."""
     known = windows.zone_of(zone) or UTC
     return datetime.fromtimestamp(moment, known).strftime("%Y-%m-%d %H:%M")
 
 
-def _shortest_pause(schedule: crontab.Crontab) -> float:
-    """Return the seconds between the two times of a day that are nearest."""
+def _shortest_interval(schedule: crontab.Crontab) -> float:
+    """Return the shortest gap between two scheduled times of day, in seconds."""
     times = schedule.times
-    pauses = [two - one for one, two in pairwise(times)]
+    gaps = [two - one for one, two in pairwise(times)]
     over_night = times[0] + MINUTES_OF_DAY - times[-1]
-    return 60.0 * min((*pauses, over_night))
+    return 60.0 * min((*gaps, over_night))
 
 
-def _back(run: Run, at: float, until: float) -> Iterator[float]:
-    """Yield the moments up to ``at`` and later than ``until``, the newest first."""
+def _times_backwards(run: Run, at: float, until: float) -> Iterator[float]:
+    """Yield the scheduled times in (``until``, ``at``], newest first."""
     zone = windows.zone_of(run.zone)
     if zone is None or at <= until:
         return
     day = datetime.fromtimestamp(at, zone).date()
     first = datetime.fromtimestamp(max(0.0, until), zone).date()
     while day >= first:
-        for moment in reversed(_of_day(run.at, run.zone, day)):
+        for moment in reversed(_times_on(run.at, run.zone, day)):
             if until < moment <= at:
                 yield moment
         day -= timedelta(days=1)
 
 
 @lru_cache(maxsize=256)
-def _of_day(at: str, zone: str, day: date) -> tuple[float, ...]:
-    """Return the moments of one day, ascending."""
+def _times_on(at: str, zone: str, day: date) -> tuple[float, ...]:
+    """Return the scheduled times of one day, in ascending order."""
     schedule, known = crontab.read(at), windows.zone_of(zone)
     if known is None or not schedule.holds(day):
         return ()
-    found: set[float] = set()
+    times: set[float] = set()
     for minutes in schedule.times:
         hour, minute = divmod(minutes, 60)
-        written = datetime(day.year, day.month, day.day, hour, minute, tzinfo=known)
+        nominal = datetime(day.year, day.month, day.day, hour, minute, tzinfo=known)
         if not schedule.is_hourly:
-            found.add(written.timestamp())
+            times.add(nominal.timestamp())
             continue
         for fold in (0, 1):  # an hour that comes twice counts twice
-            moment = written.replace(fold=fold).timestamp()
+            moment = nominal.replace(fold=fold).timestamp()
             shown = datetime.fromtimestamp(moment, known)
             if (shown.hour, shown.minute) == (hour, minute):
-                found.add(moment)
-    return tuple(sorted(found))
+                times.add(moment)
+    return tuple(sorted(times))

@@ -1,6 +1,6 @@
-"""Where a function's messages come from: ``mqtt://broker/press/+/done``.
+"""Parses a function's MQTT trigger, such as ``mqtt://broker/press/+/done``.
 
-The host is a workload that the function may call by name, or an address with a port.
+The host is a service name that the function may call, or an address with a port.
 """
 
 from typing import NamedTuple
@@ -13,7 +13,7 @@ EXAMPLE = 'write "mqtt://broker/press/+/done"'
 
 
 class MessageSource(NamedTuple):
-    """A broker, and what is subscribed to there."""
+    """An MQTT broker and the topic filter to subscribe to."""
 
     host: str
     port: int
@@ -21,40 +21,42 @@ class MessageSource(NamedTuple):
 
     @property
     def is_address(self) -> bool:
-        """Return whether the host may be an address, or a name of the network's."""
+        """Return whether the host is an IP address or DNS name, not a service."""
         return "." in self.host or ":" in self.host
 
 
 def read(text: str) -> MessageSource:
-    """Return what a source means; raise ValueError with a sentence."""
+    """Parse an ``mqtt://`` trigger URL; raise ValueError with a message for users."""
     try:
         parts = urlsplit(text)
         host, port = parts.hostname or "", parts.port or PORT
     except ValueError as error:
         raise ValueError(f"cannot read {text!r}: {error}; {EXAMPLE}") from None
     if parts.scheme != SCHEME or not host:
-        raise ValueError(f"cannot listen to {text!r}: {EXAMPLE}")
+        raise ValueError(f"cannot subscribe to {text!r}: {EXAMPLE}")
     if parts.username or parts.password or parts.query:
-        problem = "cannot log in there: who runs here needs no password"
+        problem = "cannot use credentials or a query in the URL: workloads need none"
         raise ValueError(f"{problem}; {EXAMPLE}")
     topic = unquote(parts.path.removeprefix("/"))
-    if parts.fragment or text.endswith("#"):  # no URL knows MQTT's wildcard
+    if parts.fragment or text.endswith(
+        "#"
+    ):  # a URL parser takes MQTT's wildcard for a fragment
         topic += f"#{unquote(parts.fragment)}"
-    if problem := _problem(topic):
+    if problem := _filter_problem(topic):
         raise ValueError(f"cannot subscribe to {topic!r}: {problem}; {EXAMPLE}")
     return MessageSource(host, port, topic)
 
 
-def _problem(topic: str) -> str:
-    """Return what MQTT forbids in a filter, "" for nothing."""
+def _filter_problem(topic: str) -> str:
+    """Return why an MQTT topic filter is invalid, or ""."""
     if not topic or len(topic.encode()) > TOPIC_MAX or "\0" in topic:
-        return f"it has to have 1 to {TOPIC_MAX} bytes"
+        return f"it must have 1 to {TOPIC_MAX} bytes"
     levels = topic.split("/")
     if any("#" in each for each in levels[:-1]) or levels[-1] not in {
         "#",
         levels[-1].replace("#", ""),
     }:
-        return "# stands alone, at the end"
+        return "# must be the whole last level"
     if any("+" in each and each != "+" for each in levels):
-        return "+ stands for a whole level"
+        return "+ must be a whole level"
     return ""

@@ -108,5 +108,5 @@ def test_moments_are_written_in_utc():
 def test_a_zone_that_was_abolished_is_refused_and_never_due():
     """No other zone's time is guessed for it."""
     run = Run(at="0 2 * * *", zone="US/Pacific-New")
-    assert "knows the zone 'US/Pacific-New'" in schedule.problem(run)
+    assert "unknown time zone 'US/Pacific-New'" in schedule.problem(run)
     assert schedule.due(run, 1.0, 1e9, "n1") == schedule.Due(handled=1.0)

@@ -24,16 +24,16 @@ def test_a_source_is_a_broker_and_a_filter(text, source):
 @pytest.mark.parametrize(
     ("text", "said"),
     [
-        ("broker/press", "cannot listen to"),
-        ("http://broker/press", "cannot listen to"),
-        ("mqtt://broker", "it has to have 1 to"),
-        ("mqtt://broker/", "it has to have 1 to"),
-        ("mqtt://broker/a+/b", "+ stands for a whole level"),
-        ("mqtt://broker/a%23/b", "# stands alone"),
-        ("mqtt://broker/a#", "# stands alone"),
-        ("mqtt://me:secret@broker/a", "cannot log in"),
+        ("broker/press", "cannot subscribe to"),
+        ("http://broker/press", "cannot subscribe to"),
+        ("mqtt://broker", "it must have 1 to"),
+        ("mqtt://broker/", "it must have 1 to"),
+        ("mqtt://broker/a+/b", "+ must be a whole level"),
+        ("mqtt://broker/a%23/b", "# must be the whole last"),
+        ("mqtt://broker/a#", "# must be the whole last"),
+        ("mqtt://me:secret@broker/a", "cannot use credentials"),
         ("mqtt://broker:x/a", "cannot read"),
-        (f"mqtt://broker/{'a' * 2000}", "it has to have 1 to"),
+        (f"mqtt://broker/{'a' * 2000}", "it must have 1 to"),
     ],
 )
 def test_what_is_no_source_is_refused_with_an_example(text, said):
