@@ -1,1 +1,1 @@
-"""Open this to change who may call whom, under which names, and at which addresses."""
+"""Service discovery and network policy: service names, addresses and permissions."""

@@ -1,13 +1,13 @@
-"""Firewalls beside ours: which of them cuts containers off, and the command that helps.
+"""Detects third-party firewalls that block containers, and suggests the fix.
 
-They drop what they do not know, and the addresses of containers are new to them. Tried
-with Docker 20.10, ufw 0.36, firewalld 1.3 and a chain in /etc/nftables.conf.
+They drop unknown traffic, and container addresses are unknown to them. Tested with
+Docker 20.10, ufw 0.36, firewalld 1.3 and a chain in /etc/nftables.conf.
 """
 
 import re
 
 CONTAINERS = "240.0.0.0/7"
-"""Containers and services. A table that names them has a rule for them."""
+"""Container and service addresses. A table that mentions them has a rule for them."""
 FIREWALLD = "firewalld"
 KNOWN = {
     "Docker": "DOCKER-USER",
@@ -26,24 +26,24 @@ CURES = {
         "firewall-cmd --zone=trusted --add-source={} --permanent",
     ),
 }
-"""Firewall → the commands that let containers pass."""
+"""Firewall → the commands that allow container traffic."""
 TABLE = re.compile(r"^table (ip|inet) (\S+) \{\n(.*?)^\}", re.MULTILINE | re.DOTALL)
 CHAIN = re.compile(r"^\tchain (\S+) \{\n(.*?)^\t\}", re.MULTILINE | re.DOTALL)
 DROPS = re.compile(r"type filter hook forward [^;]*; policy drop;")
 OTHER = re.compile(r"(?:ip|inet) [\w.]+ [\w.]+", re.ASCII)
-"""How one that we do not know is called: family, table, chain."""
+"""The name of an unrecognised firewall: family, table and chain."""
 LETS_PASS = re.compile(
     r"^(?!\t\t(?:ct state|iifname \"lo\") ).*\b(?:accept|jump|goto|vmap)\b",
     re.MULTILINE,
 )
-"""A rule that may be meant for containers."""
+"""A rule that might accept container traffic."""
 
 
 def in_the_way(ruleset: str) -> str:
-    """Return which firewall cuts containers off, "" for none that we are sure of.
+    """Return the firewall that blocks containers, or "" if none certainly does.
 
-    ``ruleset`` is what ``nft list ruleset`` says. One that we do not know is called
-    ``inet filter forward``, by its chain.
+    ``ruleset`` is the output of ``nft list ruleset``. An unrecognised firewall is named
+    by its chain, as in ``inet filter forward``.
     """
     for family, name, rules in TABLE.findall(ruleset):
         chains = dict(CHAIN.findall(rules))
@@ -52,7 +52,7 @@ def in_the_way(ruleset: str) -> str:
         known = [each for each, chain in KNOWN.items() if chain in chains]
         drops = [each for each, body in chains.items() if DROPS.search(body)]
         if known == [FIREWALLD]:
-            if _is_shut(chains):
+            if _firewalld_blocks(chains):
                 return FIREWALLD
         elif drops and known:
             return known[0]
@@ -61,24 +61,26 @@ def in_the_way(ruleset: str) -> str:
     return ""
 
 
-def _is_shut(zones: dict[str, str]) -> bool:
-    """Return whether firewalld lets nothing out of interfaces that it does not know."""
+def _firewalld_blocks(zones: dict[str, str]) -> bool:
+    """Return whether firewalld rejects all forwarding from unknown interfaces."""
     default = zones["filter_FORWARD_ZONES"].split()[-1]
     return "reject" in zones.get(default, "") and not zones.get(f"{default}_allow")
 
 
 def told(name: str) -> str:
-    """Return what is wrong, for people."""
-    who = f"the nftables chain {name}" if OTHER.fullmatch(name) else name
-    return f"{who} cuts containers off from the network"
+    """Return the message that a firewall blocks containers."""
+    subject = f"the nftables chain {name}" if OTHER.fullmatch(name) else name
+    return f"{subject} cuts containers off from the network"
 
 
 def cure(name: str) -> str:
-    """Return the command that lets containers pass, for a shell on the device.
+    """Return the shell command that allows container traffic on the device.
 
-    ``name`` is a device's word: nothing of it gets there that a shell would obey.
+    ``name`` comes from the device and is untrusted, so it is only used if it is safe.
     """
     rule = f"nft insert rule {name} ip"
     insert = (f"{rule} saddr {{}} accept", f"{rule} daddr {{}} accept")
-    found = insert if OTHER.fullmatch(name) else CURES.get(name, ("nft list ruleset",))
-    return " && ".join(each.format(CONTAINERS) for each in found)
+    commands = (
+        insert if OTHER.fullmatch(name) else CURES.get(name, ("nft list ruleset",))
+    )
+    return " && ".join(each.format(CONTAINERS) for each in commands)

@@ -1,7 +1,7 @@
-"""Who may call whom, and under which names, by what operators signed.
+"""Network policy and service discovery: who may call a service, and by which names.
 
-Workloads of one deployment may call whatever is served there. Between deployments both
-sides must say so: the caller in ``calls``, the other one in ``accepts``.
+A workload may call any service of its own deployment. Between deployments both sides
+must agree: the caller in ``calls``, and the service in ``accepts``.
 """
 
 from collections.abc import Iterable, Iterator, Mapping
@@ -18,14 +18,14 @@ DOMAIN = "internal"
 
 
 class Service(Struct, frozen=True, kw_only=True):
-    """A workload that answers under its name, wherever its replicas run."""
+    """A workload that is reachable by name, wherever its replicas run."""
 
     deployment: str
     workload: str
     address: str
     serves: tuple[Serve, ...]
     aliases: tuple[str, ...] = ()
-    """Further names, which mean it in its own deployment."""
+    """Additional names, valid within its own deployment."""
 
     @property
     def name(self) -> str:
@@ -34,7 +34,7 @@ class Service(Struct, frozen=True, kw_only=True):
 
 
 class Name(Struct, frozen=True, kw_only=True):
-    """One name that a caller knows a service by."""
+    """A name and address under which a caller reaches a service."""
 
     name: str
     address: str
@@ -42,7 +42,7 @@ class Name(Struct, frozen=True, kw_only=True):
 
 
 def services(deployments: Mapping[str, Deployment]) -> tuple[Service, ...]:
-    """Return all that is served, sorted by deployment and workload."""
+    """Return all services, sorted by deployment and workload."""
     return tuple(
         _service(deployment, workload)
         for deployment, workload in _workloads(deployments)
@@ -51,21 +51,21 @@ def services(deployments: Mapping[str, Deployment]) -> tuple[Service, ...]:
 
 
 def is_served(workload: Workload) -> bool:
-    """Return whether it has ports that answer, and an address of its own for them."""
+    """Return whether a workload has service ports, and so a service address."""
     return bool(serves(workload))
 
 
 def serves(workload: Workload) -> tuple[Serve, ...]:
-    """Return the ports under its name: those of its containers, and a function's."""
-    found = workload.serves if workload.network == "bridge" else ()
+    """Return a workload's service ports, including a function's HTTP trigger."""
+    declared = workload.serves if workload.network == "bridge" else ()
     http = function_port(workload)
-    return tuple(dict.fromkeys((*found, Serve(port=http)))) if http else found
+    return tuple(dict.fromkeys((*declared, Serve(port=http)))) if http else declared
 
 
 def is_reached_from_afar(workload: Workload) -> bool:
-    """Return whether connections come to it through other devices of its site.
+    """Return whether other devices of the site forward connections to a workload.
 
-    Those have to know where its replicas are.
+    Those devices need to know where its replicas are.
     """
     return is_served(workload) or workload.publish == "site"
 
@@ -73,7 +73,7 @@ def is_reached_from_afar(workload: Workload) -> bool:
 def open_to_fleet(
     deployments: Mapping[str, Deployment],
 ) -> frozenset[tuple[str, str]]:
-    """Return deployment and name of what other sites may call, if it lets them."""
+    """Return (deployment, workload) of the services that other sites may reach."""
     return frozenset(
         (name, workload.name)
         for name, workload in _workloads(deployments)
@@ -81,55 +81,59 @@ def open_to_fleet(
     )
 
 
-def may_call(of: str, caller: Workload, its: str, service: Workload) -> bool:
-    """Return whether a workload of one deployment may call one of another, or its own.
+def may_call(
+    caller_deployment: str, caller: Workload, service_deployment: str, service: Workload
+) -> bool:
+    """Return whether the network policy lets one workload call another.
 
-    The one rule: a side that says nothing closes it.
+    Between deployments the default is to deny: both sides must allow the call.
     """
     if caller.network == "none" or not is_served(service):
         return False
-    if of == its:  # a function that asked itself would wait for its own end
+    if (
+        caller_deployment == service_deployment
+    ):  # a function calling itself would deadlock
         return caller.name != service.name or bool(service.serves)
-    is_called = f"{its}/{service.name}" in caller.calls
-    return is_called and f"{of}/{caller.name}" in service.accepts
+    is_called = f"{service_deployment}/{service.name}" in caller.calls
+    return is_called and f"{caller_deployment}/{caller.name}" in service.accepts
 
 
 def reached(
     deployments: Mapping[str, Deployment], deployment: str, workload: str
 ) -> tuple[Name, ...]:
-    """Return what one workload may call, under each of its names, sorted by name.
+    """Return the services that a workload may call, once per name, sorted by name.
 
-    It may call itself as well, if it serves.
+    A service may also call itself.
     """
     caller = _workload(deployments, f"{deployment}/{workload}")
     if caller is None:
         return ()
     own = deployments[deployment].workloads
     others = {name: _workload(deployments, name) for name in caller.calls}
-    around = others | {f"{deployment}/{each.name}": each for each in own}
+    candidates = others | {f"{deployment}/{target.name}": target for target in own}
     short = short_names(deployment, own, caller)
-    found = [
+    records = [
         Name(name=name, address=service.address, service=service)
-        for full, each in around.items()
-        if each and may_call(deployment, caller, deployment_of(full), each)
-        for service in [_service(deployment_of(full), each)]
+        for full, target in candidates.items()
+        if target and may_call(deployment, caller, deployment_of(full), target)
+        for service in [_service(deployment_of(full), target)]
         for name in _names(service, short)
     ]
-    return tuple(sorted(found, key=lambda each: each.name))
+    return tuple(sorted(records, key=lambda target: target.name))
 
 
 def hosts(
     deployments: Mapping[str, Deployment], deployment: str, workload: str
 ) -> Mapping[str, str]:
-    """Return further names that one workload finds in /etc/hosts, and addresses."""
-    found = _workload(deployments, f"{deployment}/{workload}")
-    return found.hosts if found else {}
+    """Return a workload's additional /etc/hosts entries."""
+    definition = _workload(deployments, f"{deployment}/{workload}")
+    return definition.hosts if definition else {}
 
 
 def callers(
     deployments: Mapping[str, Deployment], deployment: str, workload: str
 ) -> tuple[tuple[str, str], ...]:
-    """Return deployment and name of each workload that may call one, sorted."""
+    """Return (deployment, workload) of all that may call a service, sorted."""
     service = _workload(deployments, f"{deployment}/{workload}")
     if service is None:
         return ()
@@ -143,32 +147,32 @@ def callers(
 def short_names(
     deployment: str, own: Iterable[Workload], caller: Workload
 ) -> dict[str, str]:
-    """Return what each short name means to a caller: ``db`` → ``shop/db``.
+    """Map a caller's short service names to full ones: ``db`` → ``shop/db``.
 
-    Its own deployment comes first, then ``calls`` in the order in which it is written.
-    Others have no say in it, so no name ever changes its meaning by what they allow.
+    Its own deployment takes precedence, then ``calls`` in the order written. Other
+    deployments have no influence, so their ``accepts`` never change a name's meaning.
     """
     called = {each.partition("/")[2]: each for each in reversed(caller.calls)}
-    there = sorted(filter(is_served, own), key=lambda each: each.name)
-    served = {each.name: f"{deployment}/{each.name}" for each in there}
+    services = sorted(filter(is_served, own), key=lambda each: each.name)
+    served = {each.name: f"{deployment}/{each.name}" for each in services}
     aliased = {
         alias: f"{deployment}/{each.name}"
-        for each in reversed(there)
+        for each in reversed(services)
         for alias in each.aliases
     }
     return called | aliased | served
 
 
 def clashes(deployments: Mapping[str, Deployment]) -> tuple[str, ...]:
-    """Return a sentence for each two services that have one address."""
+    """Return a message for each pair of services with the same address."""
     holders: dict[str, str] = {}
-    found = []
+    messages = []
     for service in services(deployments):
         first = holders.setdefault(service.address, service.name)
         if first != service.name:
             both = f"{first} and {service.name}"
-            found.append(f"{both} have the same address, {service.address}")
-    return tuple(found)
+            messages.append(f"{both} have the same address, {service.address}")
+    return tuple(messages)
 
 
 def _names(service: Service, short: Mapping[str, str]) -> Iterator[str]:

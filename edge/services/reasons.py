@@ -1,4 +1,4 @@
-"""Why one workload may not call another, and which line of a manifest opens the way."""
+"""Explains network policy decisions, and which manifest lines would allow a call."""
 
 from collections.abc import Iterator, Mapping
 
@@ -10,12 +10,12 @@ from edge.services import policy
 
 
 def closed(deployments: Mapping[str, Deployment], caller: str, service: str) -> str:
-    """Return why ``reports/daily`` may not call ``shop/db``, "" where it may."""
+    """Return why ``reports/daily`` may not call ``shop/db``, or "" if it may."""
     problem = f"{caller} may not call {service}"
-    calling = _found(deployments, caller)
+    calling = _find_workload(deployments, caller)
     if isinstance(calling, str):
         return f"{problem}: {calling}"
-    called = _found(deployments, service)
+    called = _find_workload(deployments, service)
     if isinstance(called, str):
         return f"{problem}: {called}"
     if calling.network == "none":
@@ -25,44 +25,46 @@ def closed(deployments: Mapping[str, Deployment], caller: str, service: str) -> 
 
 
 def opened(caller: str, service: str) -> str:
-    """Return which lines let ``reports/daily`` call ``shop/db``, where it may."""
-    its = deployment_of(service)
-    if deployment_of(caller) == its:
-        return f"all of {its} may call what {_place(service)} serves"
-    calls = f'calls = ["{service}"] in {_place(caller)}'
-    return f'{calls}, accepts = ["{caller}"] in {_place(service)}'
+    """Return the manifest lines that allow ``reports/daily`` to call ``shop/db``."""
+    deployment = deployment_of(service)
+    if deployment_of(caller) == deployment:
+        return f"all of {deployment} may call what {_section(service)} serves"
+    calls = f'calls = ["{service}"] in {_section(caller)}'
+    return f'{calls}, accepts = ["{caller}"] in {_section(service)}'
 
 
-def _found(deployments: Mapping[str, Deployment], name: str) -> Workload | str:
-    """Return a workload, or what is not there."""
+def _find_workload(deployments: Mapping[str, Deployment], name: str) -> Workload | str:
+    """Return the named workload, or a message on what does not exist."""
     deployment, _, workload = name.partition("/")
     if deployment not in deployments:
-        return f"there is no deployment {deployment}{_meant(deployment, deployments)}"
+        return (
+            f"there is no deployment {deployment}{_suggestion(deployment, deployments)}"
+        )
     known = {each.name: each for each in deployments[deployment].workloads}
     if workload not in known:
-        return f"{deployment} has no workload {workload}{_meant(workload, known)}"
+        return f"{deployment} has no workload {workload}{_suggestion(workload, known)}"
     return known[workload]
 
 
-def _meant(name: str, known: Mapping[str, object]) -> str:
-    near = nearest(name, sorted(known))
-    return f"; did you mean {near}?" if near else ""
+def _suggestion(name: str, known: Mapping[str, object]) -> str:
+    match = nearest(name, sorted(known))
+    return f"; did you mean {match}?" if match else ""
 
 
 def _missing(
     caller: str, calling: Workload, service: str, called: Workload
 ) -> Iterator[str]:
-    """Yield each line that a manifest lacks, with its place."""
+    """Yield each missing manifest line, with the section it belongs in."""
     if not policy.is_served(called):
-        yield f"serves = [ … ] to {_place(service)}"
+        yield f"serves = [ … ] to {_section(service)}"
     if deployment_of(caller) == deployment_of(service):
         return
     if service not in calling.calls:
-        yield f'calls = ["{service}"] to {_place(caller)}'
+        yield f'calls = ["{service}"] to {_section(caller)}'
     if caller not in called.accepts:
-        yield f'accepts = ["{caller}"] to {_place(service)}'
+        yield f'accepts = ["{caller}"] to {_section(service)}'
 
 
-def _place(name: str) -> str:
+def _section(name: str) -> str:
     deployment, _, workload = name.partition("/")
     return f"[workload.{workload}] of {deployment}"
