@@ -1,8 +1,9 @@
-"""Open this to change what is believed: one `judge` for every document, everywhere.
+"""Verification and authorisation of signed documents, shared by all programs.
 
-Order of work: size cap and spelling (`edge.envelope`), who signed, strict parse, fleet,
-who may say such a thing, recipient, version. `judge` changes nothing; the caller writes
-the accepted bytes to disk first and then tells the `Ledger` with `record`.
+`judge` verifies a document in this order: size limit and canonical encoding
+(`edge.envelope`), signatures, strict parsing, fleet, the signers' authority, recipient,
+version. It changes nothing: the caller first writes the accepted bytes to disk, and
+then calls `Ledger.record`.
 """
 
 from edge.trust.host import overreach

@@ -1,11 +1,11 @@
-"""Who may say what: keys that count now, thresholds over distinct keys, scopes.
+"""Authorisation: valid operator keys, signature thresholds and scopes (RBAC).
 
-A document needs as many operators as root's threshold asks for, *each* with a scope
-that reaches everything in it: a second signature never widens the first one's reach.
+A document needs as many operator signatures as root's threshold requires, *each* with a
+scope that covers all of it. A second signature never widens the first one's scope.
 
-What was believed once and comes again (read back from disk, or sent twice) needs only
-to be genuine: expiry, scope and threshold were judged when it was new, and a power cut
-must not judge them anew.
+A document that was accepted before (read from disk, or sent twice) only has to be
+authentic. Expiry, scope and threshold were checked when it was new, and a power cut
+must not change that result.
 """
 
 from collections.abc import Callable, Iterable, Mapping
@@ -18,11 +18,10 @@ from edge.trust.ledger import Ledger
 from edge.trust.verdict import Refused
 
 TRUST = "trust"
-"""The stream of root's documents."""
 Reach = Callable[[Scope], bool]
 EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 LATEST = 1e11
-"""Seconds; what documents may say at most (`edge.names.Seconds`): clocks say more."""
+"""The latest time in a document (`edge.names.Seconds`); a clock may exceed it."""
 
 
 def meets(keys: KeySet, signers: frozenset[str]) -> bool:
@@ -31,7 +30,7 @@ def meets(keys: KeySet, signers: frozenset[str]) -> bool:
 
 
 def is_hub(claim: Claim) -> bool:
-    """Return whether the fleet's hub signed; a settled document may be an old hub's."""
+    """Return whether the fleet's hub signed; a former hub, if accepted earlier."""
     ledger = claim.ledger
     if claim.is_settled:
         return bool(claim.signers & ledger.hubs)
@@ -44,28 +43,22 @@ def is_hub(claim: Claim) -> bool:
 def operators(
     ledger: Ledger, signers: frozenset[str], now: float | None
 ) -> tuple[Operator, ...] | Refused:
-    """Return the operators whose signatures count, or why there are not enough.
+    """Return the operators whose signatures are valid, or why there are too few.
 
-    ``now`` None asks only who ever was one: for what was believed before.
+    With ``now`` None, for documents accepted earlier, former operators count too.
     """
     if ledger.trust is None:
-        return _not_authorised("no trust document is held yet")
+        return _not_authorised("no trust document has been received yet")
     known = ledger.operators if now is None else _current(ledger.trust)
     signed = tuple(known[key] for key in sorted(signers & known.keys()))
     if not signed:
         is_former = bool(signers & ledger.operators.keys())
-        who = (
-            "root removed the operator who"
-            if is_former
-            else "no operator of this fleet"
-        )
-        return _not_authorised(f"{who} signed")
+        who = "an operator that root removed" if is_former else "an unknown key"
+        return _not_authorised(f"it is signed by {who}")
     if now is None:
         return signed
     if ledger.is_hidden(TRUST):
-        return _not_authorised(
-            "a newer trust document was held once; it must come first"
-        )
+        return _not_authorised("the newest trust document is missing; send it first")
     time = max(now, ledger.floor)
     valid = tuple(each for each in signed if each.expires_at > time)
     if len(valid) >= ledger.trust.operator_threshold:
@@ -74,9 +67,9 @@ def operators(
 
 
 def may_sign_today(ledger: Ledger, signers: Iterable[str]) -> bool:
-    """Return whether enough of these keys belong to operators root names now.
+    """Return whether enough of these keys belong to operators in the current trust.
 
-    Not whether they expired: what an operator said holds until root removes the key.
+    Expiry is ignored: an operator's signature stays valid until root removes the key.
     """
     if ledger.trust is None:
         return False
@@ -85,47 +78,47 @@ def may_sign_today(ledger: Ledger, signers: Iterable[str]) -> bool:
     )
 
 
-def consent(claim: Claim, reaches: Reach, beyond: str) -> Refused | None:
-    """Return None if enough operators signed whose scope reaches what is asked for.
+def consent(claim: Claim, covers: Reach, problem: str) -> Refused | None:
+    """Return None if enough signers have a scope that ``covers`` accepts.
 
-    ``beyond`` is the problem to name when they signed but may not say this.
+    ``problem`` is the message to use if they signed but are out of scope.
     """
     signed = operators(claim.ledger, claim.signers, claim.judged_at)
     if isinstance(signed, Refused):
         return signed
     if claim.is_settled or claim.ledger.trust is None:
         return None
-    agreeing = [each for each in signed if reaches(each.scope)]
-    if len(agreeing) >= claim.ledger.trust.operator_threshold:
+    authorised = [each for each in signed if covers(each.scope)]
+    if len(authorised) >= claim.ledger.trust.operator_threshold:
         return None
-    return Refused(reason="out-of-scope", problem=beyond)
+    return Refused(reason="out-of-scope", problem=problem)
 
 
 def signers_cover(
-    ledger: Ledger, scope: str, signers: Iterable[str], reaches: Reach
+    ledger: Ledger, scope: str, signers: Iterable[str], covers: Reach
 ) -> bool:
-    """Return whether the signers of an accepted document have a right today.
+    """Return whether the signers of an accepted document are still authorised.
 
-    ``scope`` is the document's; only an operator without a scope signs for "". Root
-    may have raised the threshold since, so all signers together are always enough.
+    ``scope`` is the document's; only an unscoped operator signs for "". Root may have
+    raised the threshold since, so all signers together are always enough.
     """
     if not scope:
         return True
     known = (ledger.operators[key].scope for key in signers if key in ledger.operators)
-    granted = [reaches(each) for each in known if each.name in {"", scope}]
+    granted = [covers(each) for each in known if each.name in {"", scope}]
     threshold = ledger.trust.operator_threshold if ledger.trust else 1
     return bool(granted) and sum(granted) >= min(threshold, len(granted))
 
 
 def covers_device(scope: Scope, site: str, labels: Mapping[str, str]) -> bool:
-    """Return whether a scope reaches a device at ``site`` that carries ``labels``."""
+    """Return whether a scope covers a device at ``site`` with ``labels``."""
     if scope.sites and site not in scope.sites:
         return False
     return scope.labels.items() <= labels.items()
 
 
 def covers_workload(scope: Scope, workload: Workload) -> bool:
-    """Return whether a workload is limited to what the scope reaches."""
+    """Return whether a workload's placement constraints keep it within a scope."""
     if scope.sites and not (
         workload.sites and frozenset(workload.sites) <= frozenset(scope.sites)
     ):
@@ -138,15 +131,15 @@ def covers_workload(scope: Scope, workload: Workload) -> bool:
 
 
 def covers_name(scope: Scope, owner: str | None, name: str) -> bool:
-    """Return whether a scope may sign as ``name`` for what ``owner`` made.
+    """Return whether a scope may sign as ``name`` for a stream that ``owner`` owns.
 
-    ``owner`` None: nobody did. The empty scope may sign as any, and so hand over.
+    ``owner`` None means unowned. The empty scope may sign as any, and so transfer it.
     """
     return not scope.name or (scope.name == name and owner in {None, name})
 
 
 def is_fleet_wide(scope: Scope) -> bool:
-    """Return whether a scope has no limits; limits always have a name (`trust`)."""
+    """Return whether a scope is unlimited; a limited scope always has a name."""
     return not scope.name
 
 
@@ -158,9 +151,9 @@ def _too_few(
     trust: Trust, signed: tuple[Operator, ...], valid: tuple[Operator, ...], time: float
 ) -> Refused:
     if len(valid) < len(signed):
-        gone = next(each for each in signed if each not in valid)
-        ended, here = _day(gone.expires_at), _day(time)
-        problem = f"the key of operator {gone.name!r} ended {ended}, it is {here} here"
+        expired = next(each for each in signed if each not in valid)
+        expiry, today = _format_date(expired.expires_at), _format_date(time)
+        problem = f"operator key {expired.name!r} expired on {expiry}; today is {today}"
         advice = "root must renew it, unless this clock is wrong"
         return Refused(reason="expired", problem=f"{problem}: {advice}")
     return _not_authorised(f"{trust.operator_threshold} operators must sign")
@@ -170,5 +163,5 @@ def _not_authorised(problem: str) -> Refused:
     return Refused(reason="not-authorised", problem=problem)
 
 
-def _day(at: float) -> str:
+def _format_date(at: float) -> str:
     return (EPOCH + timedelta(seconds=min(at, LATEST))).date().isoformat()

@@ -1,4 +1,4 @@
-"""A document on trial: what it says, who signed it, what is known, what time it is."""
+"""The input of a verification rule: document, signers, ledger and current time."""
 
 from collections.abc import Callable
 
@@ -10,7 +10,7 @@ from edge.trust.verdict import Refused
 
 
 class Claim(msgspec.Struct, frozen=True, kw_only=True):
-    """Everything a rule may look at; ``now`` is None on replay."""
+    """A document being verified, with its context; ``now`` is None on replay."""
 
     document: Document
     digest: str
@@ -18,11 +18,11 @@ class Claim(msgspec.Struct, frozen=True, kw_only=True):
     ledger: Ledger
     now: float | None
     is_held: bool = False
-    """Whether somebody took it in before: what it may run was judged then."""
+    """Whether it was accepted elsewhere before, when its host access was checked."""
 
     @property
     def is_replay(self) -> bool:
-        """Return whether this document was accepted before and is read back."""
+        """Return whether this document was accepted before and is read from storage."""
         return self.now is None
 
     @property
@@ -33,28 +33,28 @@ class Claim(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def is_settled(self) -> bool:
-        """Return whether this very document was judged when it was new."""
+        """Return whether this same document was accepted before."""
         return self.is_replay or self.is_known
 
     @property
     def time(self) -> float:
-        """Return the time to judge by: never before the floor (clocks say 1970)."""
+        """Return the current time, but at least the floor (a clock may show 1970)."""
         return max(self.now or 0.0, self.ledger.floor)
 
     @property
     def issued_at(self) -> float:
-        """Return when root or an operator signed, by their clock; 0 for the others."""
+        """Return the signing time of a root or operator document, else 0."""
         return float(getattr(self.document, "issued_at", 0.0))
 
     @property
     def judged_at(self) -> float | None:
-        """Return the time keys must be valid at, None when that was judged before.
+        """Return when the keys must be valid, or None if that was checked before.
 
-        A key cannot have signed after it expired, whatever our own clock says. That
-        also bounds how far an operator's wrong clock can push the floor.
+        A key cannot have signed after it expired, whatever the local clock shows. That
+        also limits how far an operator's wrong clock can push the time floor.
         """
         return None if self.is_settled else max(self.time, self.issued_at)
 
 
 Rule = Callable[[Claim], Refused | None]
-"""What one kind of document is judged by."""
+"""Verifies one kind of document; returns the reason to reject it, or None."""

@@ -1,4 +1,4 @@
-"""Rules for what devices and the hub sign."""
+"""Verification rules for documents that devices and the hub sign."""
 
 import hashlib
 from collections.abc import Mapping
@@ -26,11 +26,11 @@ from edge.trust.ledger import Enrolled
 from edge.trust.verdict import Refused
 
 VIEWER_PREFIX = "view."
-"""Subjects of read-only certificates; the dot keeps them out of the device alphabet."""
+"""The subject prefix of read-only certificates; no device name contains a dot."""
 MEMBERS_MAX = 1_000
-"""Members a device remembers: ten times the largest site, for those that came and
-went. Whoever has voucher and join key could otherwise fill its disk."""
-DEVICE_ID_DIGITS = 24  # 96 bits: nobody finds a second key for an id
+"""The most members that a device stores: ten times the largest site, to allow for
+turnover. Without a limit, anyone with a voucher and join key could fill its disk."""
+DEVICE_ID_DIGITS = 24  # 96 bits: finding a second key for an id is infeasible
 
 
 @lru_cache(maxsize=1024)
@@ -41,37 +41,41 @@ def device_id(sign_key: str) -> DeviceId:
 
 
 def member(claim: Claim) -> Refused | None:
-    """The chain: root → operator → voucher → join key and device key."""
+    """Verify a member by the chain root → operator → voucher → join and device keys."""
     document = cast("Member", claim.document)
     ledger = claim.ledger
-    refused = _barred(claim, document)
+    refused = _check_any_member(claim, document)
     if refused or claim.is_known:
         return refused
     if ledger.is_hidden("revocation"):
-        problem = "the newest revocation was seen before, and is not shown now"
+        problem = "the newest revocation was seen before, but is now missing"
         return Refused(reason="rolled-back", problem=problem)
     before = ledger.members.get(document.device)
     voucher = ledger.vouchers.get(document.voucher)
-    refused = _next_member(claim, before) if before else _first_member(claim, voucher)
-    return refused or _weak_key(document) or _crowded(claim)
+    refused = (
+        _check_member_update(claim, before)
+        if before
+        else _check_new_member(claim, voucher)
+    )
+    return refused or _weak_key(document) or _check_member_limit(claim)
 
 
-def _crowded(claim: Claim) -> Refused | None:
-    """A device keeps its neighbours, not the whole fleet."""
+def _check_member_limit(claim: Claim) -> Refused | None:
+    """Limit the members that a device stores: its neighbours, not the whole fleet."""
     ledger = claim.ledger
     is_new = cast("Member", claim.document).device not in ledger.members
     if not ledger.me or not is_new or len(ledger.members) < MEMBERS_MAX:
         return None
-    problem = f"{MEMBERS_MAX} members are remembered already"
+    problem = f"the limit of {MEMBERS_MAX} stored members is reached"
     return Refused(reason="out-of-limits", problem=problem)
 
 
-def _barred(claim: Claim, document: Member) -> Refused | None:
-    """Return what is wrong with a member's word, new or known."""
+def _check_any_member(claim: Claim, document: Member) -> Refused | None:
+    """Apply the checks that both new and known member documents must pass."""
     ledger = claim.ledger
     if ledger.is_revoked(document.device) and not claim.is_replay:
         return Refused(reason="revoked", problem=f"{document.name} was revoked")
-    if refused := _named_like_another(claim, document):
+    if refused := _check_name_is_free(claim, document):
         return refused
     if document.keys.sign not in claim.signers:
         return _not_authorised("the device itself did not sign it")
@@ -81,10 +85,10 @@ def _barred(claim: Claim, document: Member) -> Refused | None:
     return None
 
 
-def _named_like_another(claim: Claim, document: Member) -> Refused | None:
-    """A name is one device's, until it is revoked and a token names its successor.
+def _check_name_is_free(claim: Claim, document: Member) -> Refused | None:
+    """A name belongs to one device, until it is revoked and a token names a successor.
 
-    Whoever holds a leaked token does not inherit it.
+    The holder of a leaked token therefore cannot take over the name.
     """
     ledger, name = claim.ledger, document.name
     holder = ledger.names.get(name, document.device)
@@ -99,9 +103,9 @@ def _named_like_another(claim: Claim, document: Member) -> Refused | None:
     ):
         return None  # it had the name before
     problem = f"the name {name!r} belongs to {holder}"
-    advice = f"make its token with `edgectl token create --replaces {name}`"
-    said = f"{problem}; if this device replaces that one, {advice}"
-    return Refused(reason="name-taken", problem=said)
+    advice = f"create its token with `edgectl token create --replaces {name}`"
+    message = f"{problem}; if this device replaces that one, {advice}"
+    return Refused(reason="name-taken", problem=message)
 
 
 def _is_listed(revocation: Revocation, document: Member) -> bool:
@@ -109,47 +113,48 @@ def _is_listed(revocation: Revocation, document: Member) -> bool:
     return is_device or document.voucher in revocation.vouchers
 
 
-def _next_member(claim: Claim, before: Enrolled) -> Refused | None:
-    """Its voucher gave it its site, and revoking that one must still reach it."""
+def _check_member_update(claim: Claim, before: Enrolled) -> Refused | None:
+    """An update keeps its voucher, which gave it its site and can still revoke it."""
     document = cast("Member", claim.document)
-    kept = (before.member.name, before.member.voucher)
-    if (document.name, document.voucher) != kept:
-        problem = "a device keeps its name and its voucher"
+    identity = (before.member.name, before.member.voucher)
+    if (document.name, document.voucher) != identity:
+        problem = "a device cannot change its name or its voucher"
         return Refused(reason="wrong-member", problem=problem)
     if before.member.keys.sign not in claim.signers:
         return _not_authorised("its old key did not sign it")
     return None
 
 
-def _first_member(claim: Claim, voucher: Voucher | None) -> Refused | None:
-    """Judge a newcomer; read back from disk, its voucher may be damaged by now."""
+def _check_new_member(claim: Claim, voucher: Voucher | None) -> Refused | None:
+    """Verify a new member; on replay, its voucher may have been damaged since."""
     document = cast("Member", claim.document)
     if claim.is_replay and document.version > 1:
-        return None  # its forerunners, which had the chain, were not kept
+        return None  # the earlier versions, which had the chain, were not stored
     if document.device != device_id(document.keys.sign):
-        return Refused(reason="wrong-device", problem="its id is not of its key")
+        return Refused(reason="wrong-device", problem="its id does not match its key")
     if voucher is None:
         return None
     if voucher.key not in claim.signers:
         return _not_authorised("the join key did not sign it")
     if claim.is_replay:
         return None
-    return _voucher_refusal(claim, voucher) or _named_like_the_hub(claim, document)
+    return _voucher_refusal(claim, voucher) or _check_reserved_name(claim, document)
 
 
-def _named_like_the_hub(claim: Claim, document: Member) -> Refused | None:
-    """The hub gives the name to nobody; who has it from an earlier release keeps it."""
+def _check_reserved_name(claim: Claim, document: Member) -> Refused | None:
+    """Reject a reserved name, unless the device has it from an earlier release."""
     if document.name not in NO_DEVICE or not claim.ledger.counts_uses or claim.is_held:
         return None
     problem = f"no device may be called {document.name!r}: brokers take it for the hub"
-    said = f"{problem}; choose another name with `edge-node run --name`"
-    return Refused(reason="name-taken", problem=said)
+    message = f"{problem}; choose another name with `edge-node run --name`"
+    return Refused(reason="name-taken", problem=message)
 
 
 def _voucher_refusal(claim: Claim, voucher: Voucher) -> Refused | None:
-    """A voucher's window and uses bind newcomers, not devices that are members.
+    """A voucher's time window and use count apply only to new devices.
 
-    Nor one that the hub forgot: who holds a certificate of this fleet joined in time.
+    They do not apply to a device that the hub forgot: its certificate shows that it
+    joined in time.
     """
     ledger = claim.ledger
     if ledger.revocation and voucher.id in ledger.revocation.vouchers:
@@ -157,35 +162,38 @@ def _voucher_refusal(claim: Claim, voucher: Voucher) -> Refused | None:
     if not ledger.counts_uses or claim.is_held:
         return None
     if not voucher.opens_at <= claim.time < voucher.closes_at:
-        return Refused(reason="voucher-closed", problem="the join token is not open")
+        return Refused(
+            reason="voucher-closed",
+            problem="the join token is expired or not yet valid",
+        )
     signers = ledger.signed.get(voucher.stream, frozenset())
     if isinstance(authority.operators(ledger, signers, claim.time), Refused):
-        problem = "nobody who may sign today has signed the join token: make a new one"
+        problem = "the join token's signer is no longer authorised: create a new one"
         return Refused(reason="voucher-closed", problem=problem)
     if len(ledger.uses.get(voucher.id, ())) >= voucher.uses:
-        problem = f"the join token was good for {counted(voucher.uses, 'device')}"
+        problem = f"the join token was limited to {counted(voucher.uses, 'device')}"
         return Refused(reason="voucher-used-up", problem=problem)
     return None
 
 
 def _weak_key(document: Member) -> Refused | None:
-    """What is sealed to a key of low order, everybody can open."""
+    """Reject low-order keys, since anyone can decrypt what is sealed to them."""
     keys = document.keys
     if all(sealing.can_seal(each) for each in (keys.seal, keys.mesh, keys.wireguard)):
         return None
-    return Refused(reason="malformed", problem="one of its keys keeps no secrets")
+    return Refused(reason="malformed", problem="one of its keys is insecure")
 
 
 def report(claim: Claim) -> Refused | None:
-    """A device speaks for itself, by the key its member document names."""
+    """Verify that a report is signed by the key in the device's member document."""
     document = cast("Report", claim.document)
     return _from_device(claim, document.device, document.node)
 
 
 def certificate_request(claim: Claim) -> Refused | None:
-    """A device renews its own certificate; an operator asks for a viewer's.
+    """Verify a device's renewal request, or an operator's request for a viewer.
 
-    Each time anew, a known one included: the answer is a fresh certificate.
+    Even a known request is verified again, because the response is a new certificate.
     """
     document = cast("CertificateRequest", claim.document)
     if not document.subject.startswith(VIEWER_PREFIX):
@@ -201,7 +209,7 @@ def certificate_request(claim: Claim) -> Refused | None:
 
 
 def assignment(claim: Claim) -> Refused | None:
-    """The hub speaks to one device, in root's generation."""
+    """Verify that an assignment is for this device and from the current hub."""
     document = cast("Assignment", claim.document)
     enrolled = claim.ledger.members.get(document.device)
     is_mine = claim.ledger.me in {"", document.device}
@@ -211,7 +219,7 @@ def assignment(claim: Claim) -> Refused | None:
 
 
 def plan(claim: Claim) -> Refused | None:
-    """The hub speaks to one site; a device takes the word to its own."""
+    """Verify a site plan from the hub; a device accepts only its own site's."""
     document = cast("Plan", claim.document)
     ledger = claim.ledger
     if ledger.me and not claim.is_settled:
@@ -222,23 +230,23 @@ def plan(claim: Claim) -> Refused | None:
     devices = [each.device for each in document.members]
     slots = [each.slot for each in document.slots]
     if len(set(devices)) < len(devices) or len(set(slots)) < len(slots):
-        return Refused(reason="malformed", problem="it names one twice")
+        return Refused(reason="malformed", problem="it lists a device or slot twice")
     return _from_hub(claim, document.generation)
 
 
 def beacon(claim: Claim) -> Refused | None:
-    """The hub says its documents are fresh."""
+    """Verify that a hub beacon (heartbeat) is from the current hub."""
     return _from_hub(claim, cast("Beacon", claim.document).generation)
 
 
 def _from_hub(claim: Claim, generation: int) -> Refused | None:
     if not authority.is_hub(claim):
-        return _not_authorised("no hub of this fleet signed")
+        return _not_authorised("it is not signed by a hub of this fleet")
     trusted = claim.ledger.trust
     if claim.is_settled or (trusted and generation == trusted.generation):
         return None
-    held = trusted.generation if trusted else 0
-    problem = f"its hub generation is {generation}, root says {held}"
+    expected = trusted.generation if trusted else 0
+    problem = f"its hub generation is {generation}, expected {expected}"
     return Refused(reason="wrong-generation", problem=problem)
 
 

@@ -1,8 +1,8 @@
-"""What opens a wave: signed reports of devices of the waves before.
+"""Health proofs for rollout waves: signed reports from devices of earlier waves.
 
-A hub can hide a report, it cannot invent one. So a device of a later wave believes that
-the version works when enough devices say so themselves: of the devices a wave names,
-half, at most `PROOFS_MAX`; of a wave that is only a share, one.
+A hub can hide a report, but cannot forge one. So a device in a later wave trusts a
+revision once enough devices have reported it healthy themselves: half of the devices
+that the previous wave names, at most `PROOFS_MAX`, or one if that wave is a percentage.
 """
 
 from collections.abc import Callable, Iterable
@@ -17,7 +17,7 @@ BAD_MAX = 2
 
 
 class Seen(NamedTuple):
-    """What one device says of one version of a deployment."""
+    """One device's reported outcome for one revision of a deployment."""
 
     node: str
     proved: bool = False
@@ -25,9 +25,9 @@ class Seen(NamedTuple):
 
 
 def seen(report: Report, deployment: str, version: int) -> Seen | None:
-    """Return what the report says of the version, or None if nothing yet.
+    """Return a report's outcome for a revision, or None if it has none yet.
 
-    A version that is bad for one of a device's replicas did not prove itself there.
+    A revision that failed for any of the device's replicas has not passed there.
     """
     bad = any(
         failure.deployment == deployment and failure.version == version
@@ -43,7 +43,7 @@ def seen(report: Report, deployment: str, version: int) -> Seen | None:
 
 
 def needed(deployment: str, rollout: Rollout, wave: int) -> int:
-    """Return how many devices must have proved the version before ``wave`` opens."""
+    """Return how many health proofs are required before ``wave`` opens."""
     if wave <= 0:
         return 0
     named = _named(deployment, rollout, wave - 1)
@@ -53,7 +53,7 @@ def needed(deployment: str, rollout: Rollout, wave: int) -> int:
 def is_enough(
     deployment: str, rollout: Rollout, wave: int, seen: Iterable[Seen]
 ) -> bool:
-    """Return whether a device of ``wave`` may change, by what others proved."""
+    """Return whether there are enough health proofs to update a device in ``wave``."""
     counts_from = _counting(deployment, rollout, wave)
     proved = {each.node for each in seen if each.proved}
     counted = [node for node in proved if counts_from(node) >= 0]
@@ -63,11 +63,12 @@ def is_enough(
 def pick(
     deployment: str, rollout: Rollout, wave: int, seen: Iterable[Seen]
 ) -> tuple[str, ...]:
-    """Return whose reports go with an assignment to a device of ``wave``.
+    """Choose the devices whose reports accompany an assignment for ``wave``.
 
-    First at most `BAD_MAX` where the version is bad: they let it go back. Then as many
-    as `needed` and one to spare, at most `PROOFS_MAX`. Of the nearest wave first, and
-    there the smallest lots, so that the same ones are sent again.
+    First come up to `BAD_MAX` on which the revision failed, which allow a rollback.
+    Then come `needed` healthy ones and a spare, at most `PROOFS_MAX`: from the nearest
+    wave first, and in a fixed order within it, so that the same ones are sent each
+    time.
     """
     known = sorted(seen, key=lambda each: (lot(deployment, each.node), each.node))
     bad = [each.node for each in known if each.bad][:BAD_MAX]
@@ -82,10 +83,10 @@ def pick(
 
 
 def _counting(deployment: str, rollout: Rollout, wave: int) -> Callable[[str], int]:
-    """Return what says for which wave before ``wave`` a device's proof counts, or -1.
+    """Return a function from a device to the earlier wave its proof counts for, or -1.
 
-    Where the wave before names devices, it is only those. A share may hold nobody at
-    all in a small fleet, so there any earlier device counts.
+    If the previous wave names devices, only those count. A percentage may contain no
+    device in a small fleet, so then any earlier device counts.
     """
     find = finder(deployment, rollout)
     named = _named(deployment, rollout, wave - 1)
@@ -98,7 +99,7 @@ def _counting(deployment: str, rollout: Rollout, wave: int) -> Callable[[str], i
 
 
 def _named(deployment: str, rollout: Rollout, wave: int) -> frozenset[str]:
-    """Return whom the wave names and no earlier one holds."""
+    """Return the devices that a wave names and that are in no earlier wave."""
     names = rollout.waves[wave].nodes if wave < len(rollout.waves) else ()
     find = finder(deployment, rollout) if names else None
     return frozenset(name for name in names if find and find(name) == wave)

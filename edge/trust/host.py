@@ -1,11 +1,12 @@
-"""What of the device itself a workload asks for, who may grant it, what nobody gets.
+"""Host access: which workload fields need it, who may grant it, and what is forbidden.
 
-A container sees its own files, network and kernel rights. Some fields open the device
-to it, and with the device everything that others run there: an operator with a scope
-signs them only if root said so (`edge.documents.Scope.host`).
+A container normally has its own files, network and kernel privileges. Some fields open
+the host to it, and with the host every other workload there. An operator with a scope
+may sign those only with root's permission (`edge.documents.Scope.host`).
 
-Tutti's and Podman's own folders are for no container. Here their usual names are known;
-a device knows its own folders, and what its links lead to (`node.containers.private`).
+No container may mount Tutti's or Podman's own folders. This module knows their default
+paths; a device also checks its configured ones and symlinks
+(`node.containers.private`).
 """
 
 import posixpath
@@ -25,99 +26,103 @@ FOLDERS = (
     "/var/lib/tutti-hub",
     "/var/lib/tutti-node",
 )
-"""Where Tutti and Podman keep what is theirs, unless they were set up otherwise."""
+"""The default locations of Tutti's and Podman's own data."""
 _RUN = re.compile(r"/var/run(?=/|$)")  # a link to /run since 2011
 _PROCESS = re.compile(
     r"/proc/(?:\d+|self|thread-self)/(?:task|root|cwd|exe|fd|map_files)(?:/|$)"
 )
-"""Links of the kernel's into what a process sees: everything has such a name, too."""
+"""Links in /proc into a process's view, through which any file can be reached."""
 PROCESSES = "/proc"
-NAMED_MAX = 64  # characters of a path in a sentence
+NAMED_MAX = 64  # characters of a path in a message
 FolderOf = Callable[[str], str]
-"""Takes a path on the device; returns the private folder it is in, "" for none."""
+"""Maps a host path to the protected folder that contains it, or ""."""
 _ADVICE = (
-    "root allows it with `edgectl operator add NAME … --host`, or an operator without "
-    "a scope deploys it"
+    "root can allow it with `edgectl operator add NAME … --host`, or an operator "
+    "without a scope can deploy it"
 )
 
 
 def folder_of(path: str, folders: Iterable[str] = FOLDERS) -> str:
-    """Return the private folder a path is at or below, "" for none."""
+    """Return the protected folder that is or contains a path, or ""."""
     name = usual(path)
-    found = (each for each in folders if is_within(name, each))
-    return PROCESSES if _PROCESS.match(name) else next(found, "")
+    matches = (each for each in folders if is_within(name, each))
+    return PROCESSES if _PROCESS.match(name) else next(matches, "")
 
 
 def usual(path: str) -> str:
-    """Return a path without ``//`` and ``..``, and below /run for /var/run."""
+    """Remove ``//`` and ``..`` from a path, and map /var/run to /run."""
     return _RUN.sub("/run", posixpath.normpath(f"/{path.lstrip('/')}"), count=1)
 
 
 def is_within(path: str, folder: str) -> bool:
-    """Return whether a path is a folder, or below it."""
+    """Return whether a path is the folder itself or inside it."""
     return path == folder or path.startswith(f"{folder.rstrip('/')}/")
 
 
 def is_path(source: str) -> bool:
-    """Return whether a volume is a folder of the device, and no named volume."""
+    """Return whether a volume source is a host path rather than a named volume."""
     return "/" in source
 
 
 def overreach(document: Deployment, scopes: Iterable[Scope]) -> Refused | None:
-    """Return why operators with these scopes may not sign a deployment today.
+    """Return why these scopes do not permit a deployment's host access, or None.
 
-    One that reaches the device is enough.
+    One scope with host access is enough.
     """
     refused = refusal(document)
     if refused is not None or any(covers(each) for each in scopes):
         return refused
-    beyond = next(filter(None, map(problem, document.workloads)), "")
-    return Refused(reason="out-of-scope", problem=beyond) if beyond else None
+    message = next(filter(None, map(problem, document.workloads)), "")
+    return Refused(reason="out-of-scope", problem=message) if message else None
 
 
 def covers(scope: Scope) -> bool:
-    """Return whether a scope reaches the device itself; one without a name does."""
+    """Return whether a scope grants host access; the unnamed scope always does."""
     return scope.host or not scope.name
 
 
 def problem(workload: Workload) -> str:
-    """Return what a scope must not sign without root's word, "" for nothing."""
-    asked = next(_asked(workload), "")
-    if not asked:
+    """Return the error for a workload that needs host access, else ""."""
+    request = next(_host_requests(workload), "")
+    if not request:
         return ""
-    return f"{asked}, which is the device's own and beyond the scope; {_ADVICE}"
+    return f"{request}, which needs host access, beyond the scope; {_ADVICE}"
 
 
 def refusal(document: Deployment, private: FolderOf = folder_of) -> Refused | None:
-    """Return which volume no operator may sign: a folder of Tutti's or Podman's."""
+    """Reject a deployment that mounts one of Tutti's or Podman's own folders."""
     for workload in document.workloads:
         for volume in workload.volumes:
             folder = is_path(volume.source) and private(volume.source)
             if folder:
-                said = _explain(workload.name, volume.source, folder)
-                return Refused(reason="out-of-limits", problem=said)
+                message = _explain(workload.name, volume.source, folder)
+                return Refused(reason="out-of-limits", problem=message)
     return None
 
 
 def _explain(workload: str, source: str, folder: str) -> str:
-    whose = "leads into other processes" if folder == PROCESSES else f"is in {folder}"
-    subject = f"workload.{workload}.volumes asks for {_short(source)}, which {whose}"
-    return f"{subject}: no container gets Tutti's or Podman's own folders; leave it out"
+    location = (
+        "leads into other processes" if folder == PROCESSES else f"is in {folder}"
+    )
+    subject = f"workload.{workload}.volumes asks for {_short(source)}, which {location}"
+    return (
+        f"{subject}: no container may mount Tutti's or Podman's own folders; remove it"
+    )
 
 
 def _short(text: str) -> str:
     return repr(text[:NAMED_MAX])
 
 
-def _asked(workload: Workload) -> Iterator[str]:
-    """Yield what a workload asks of the device, by the field that says it."""
+def _host_requests(workload: Workload) -> Iterator[str]:
+    """Yield a description of each field through which a workload accesses the host."""
     security, name = workload.security, f"workload.{workload.name}"
     for volume in workload.volumes:
         if is_path(volume.source):
             yield f"{name}.volumes asks for {_short(volume.source)}"
     for device in workload.devices:
         yield f"{name}.devices asks for {_short(device)}"
-    if workload.disk:  # for QEMU's image, which may hold any program
+    if workload.disk:  # QEMU's image could contain any program
         yield f"{name}.disk asks for '/dev/kvm'"
     if workload.network == "host":
         yield f'{name}.network is "host"'

@@ -1,12 +1,12 @@
-"""The hub's keys, sealed to root inside the trust document: they outlive its disk.
+"""A backup of the hub's keys, encrypted to root inside the trust document.
 
-Devices trust one hub key and one CA, and both are files on one machine. Root signs them
-along, sealed to itself, so everybody who keeps the trust document keeps them: each
-device, the broker, the operator's machine. Only the root key opens them.
+Devices trust one hub key and one CA, and both are files on one machine. Root includes
+them in the trust document, sealed to itself, so every device, the broker and the
+operator's machine hold a copy. Only the root key can decrypt them.
 
-They are PEM behind the CA's certificate in `Trust.ca`. Whoever reads that for TLS
-passes over what is no certificate, so every release reads the document. A field of its
-own would shut out all who are older, and nobody can do without this document.
+They are stored as PEM after the CA certificate in `Trust.ca`. TLS libraries skip blocks
+that are not certificates, so every release can read the document. A new field would
+lock out older releases, none of which can work without this document.
 """
 
 import base64
@@ -23,26 +23,26 @@ BEGIN, END = "-----BEGIN SEALED HUB KEYS-----\n", "-----END SEALED HUB KEYS-----
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class HubKeys:
-    """What makes a hub the one that devices know."""
+    """The private keys that make up a hub's identity."""
 
     sign: bytes = field(repr=False)
     """The seed of its signing key."""
     ca: bytes = field(repr=False)
-    """The private number of its CA's key, which is of curve P-256."""
+    """The private scalar of its CA key, on curve P-256."""
 
     @property
     def public(self) -> str:
-        """Return the hub's key as root names it."""
+        """Return the hub's public signing key, as listed in the trust document."""
         return SigningKey(self.sign).public
 
     @property
     def text(self) -> str:
-        """Return both as one word."""
+        """Return both private keys as one base64url string."""
         return sealing.to_text(self.sign + self.ca)
 
 
 def parse(text: str) -> HubKeys:
-    """Return what `HubKeys.text` wrote; raise `TrustError` for anything else."""
+    """Parse `HubKeys.text`; raise `TrustError` for anything else."""
     try:
         return _split(sealing.from_text(text))
     except ValueError as error:
@@ -50,7 +50,7 @@ def parse(text: str) -> HubKeys:
 
 
 def seal(keys: HubKeys, root: KeySet) -> str:
-    """Return the keys as PEM, once for each key of root."""
+    """Encrypt the keys to each root key, and return them as PEM."""
     boxes = (
         sealing.seal(sealing.exchange_of(each), keys.sign + keys.ca)
         for each in root.keys
@@ -59,15 +59,15 @@ def seal(keys: HubKeys, root: KeySet) -> str:
 
 
 def unseal(text: str, root: Opener) -> HubKeys | None:
-    """Return the keys in a trust document's ``ca``, None where there are none.
+    """Decrypt the keys in a trust document's ``ca``; return None if it has none.
 
-    Raises `TrustError` when there are and this root key does not open them.
+    Raises `TrustError` if this root key cannot decrypt them.
     """
-    boxes = [each.partition(END)[0] for each in text.split(BEGIN)[1:]]
+    boxes = [box.partition(END)[0] for box in text.split(BEGIN)[1:]]
     problem = None
-    for each in boxes:
+    for box in boxes:
         try:
-            return _split(root.open(base64.b64decode(each)))
+            return _split(root.open(base64.b64decode(box)))
         except (binascii.Error, TrustError) as error:
             problem = error
     if problem is not None:
@@ -76,12 +76,12 @@ def unseal(text: str, root: Opener) -> HubKeys | None:
 
 
 def certificate(text: str) -> str:
-    """Return the CA's certificate alone, of a trust document's ``ca``."""
+    """Return only the CA certificate from a trust document's ``ca``."""
     return text.partition(BEGIN)[0]
 
 
 def is_in(text: str) -> bool:
-    """Return whether a trust document's ``ca`` has the hub's keys with it."""
+    """Return whether a trust document's ``ca`` contains the hub's sealed keys."""
     return BEGIN in text
 
 

@@ -1,12 +1,12 @@
-"""Bytes in, verdict out: the one gate every document passes.
+"""The single entry point for verifying signed documents.
 
-Each kind has one rule; a kind without a rule is refused. Reading back what was accepted
-before is judging with ``now`` None: nothing expires, keys that once counted still do.
-Never judge like that what somebody sent: to them a removed operator would still count.
+Each kind of document has one rule; a kind without a rule is rejected. Documents that
+were accepted before are replayed with ``now`` None: nothing expires, and former keys
+still count. Never do that for received documents, or a removed operator would count.
 
-Who learns what others run already (a hub that lost it, an operator's machine) judges
-with ``is_held``: rules on what a workload may reach may be younger than it is. Whoever
-is about to run it for the first time never does.
+A program that learns what is already running (a restored hub, an operator's machine)
+passes ``is_held``, because the host access rules may be newer than the workload. A
+program that is about to run it for the first time never does.
 """
 
 from collections.abc import Mapping
@@ -21,7 +21,7 @@ from edge.trust.ledger import Ledger
 from edge.trust.verdict import Accepted, Known, Refused, Verdict
 
 AHEAD_MAX = 86_400.0
-"""Seconds a signer's clock may be ahead of ours: any time zone mistaken for UTC."""
+"""Seconds that a signer's clock may be ahead: enough for any time zone taken as UTC."""
 RULES: Mapping[type[Document], Rule] = MappingProxyType(
     {documents.Trust: roots.trust, **operators.RULES, **devices.RULES}
 )
@@ -30,14 +30,15 @@ RULES: Mapping[type[Document], Rule] = MappingProxyType(
 def judge(
     data: bytes, ledger: Ledger, now: float | None, *, is_held: bool = False
 ) -> Verdict:
-    """Return what ``data`` is worth; ``now`` in epoch seconds, None on replay.
+    """Verify a signed document: signature, authority, version and expiry.
 
-    ``is_held`` says that the sender was told it before, and does not ask to run it.
+    ``now`` is in epoch seconds, or None on replay. ``is_held`` means that the sender
+    accepted the document earlier and is not asking to run it.
     """
     try:
         payload_type, body, signers = envelope.opened(data)
         if not signers:
-            problem = "no signature on it holds"
+            problem = "it has no valid signature"
             return Refused(reason="unsigned", problem=problem)
         document = documents.parse(payload_type, body)
     except WireError as error:
@@ -50,10 +51,10 @@ def judge(
         now=now,
         is_held=is_held,
     )
-    return _judge(claim, data)
+    return _verify(claim, data)
 
 
-def _judge(claim: Claim, data: bytes) -> Verdict:
+def _verify(claim: Claim, data: bytes) -> Verdict:
     kind = documents.kind_of(type(claim.document))
     refused = _refusal(claim)
     if refused is not None:
@@ -81,27 +82,27 @@ def _refusal(claim: Claim) -> Refused | None:
         return Refused(reason="wrong-fleet", problem=problem)
     rule = RULES.get(type(document))
     if rule is None:
-        return Refused(reason="wrong-kind", problem="it never stands alone")
+        return Refused(reason="wrong-kind", problem="it is not valid on its own")
     refused = rule(claim) or _future_dated(claim)
     if refused is not None:
         return refused
     head = ledger.head(document.stream)
     if head is None and claim.now is None:
-        return None  # from our own disk: it came here in steps that were small enough
+        return None  # from local storage: it got here in steps within the limit
     return versions.refusal(document, claim.digest, head)
 
 
 def _future_dated(claim: Claim) -> Refused | None:
-    """A wrong clock must not raise the fleet's time floor: it never goes back.
+    """Reject future dates, which would permanently raise the fleet's time floor.
 
-    Hub and edgectl know the time and keep such documents from travelling. A device may
-    believe any year after a boot, so it cannot tell and does not ask.
+    The hub and edgectl know the time, and stop such documents from spreading. A
+    device's clock may show any year after a boot, so devices skip this check.
     """
     ahead = claim.issued_at - claim.time
     if claim.ledger.me or claim.is_settled or ahead <= AHEAD_MAX:
         return None
     problem = (
         f"it was signed {ahead / AHEAD_MAX:.0f} days ahead of this clock; "
-        "set the signer's clock, or ours, and sign it again"
+        "set the signer's clock, or this one, and sign it again"
     )
     return Refused(reason="future-dated", problem=problem)

@@ -1,9 +1,9 @@
-"""What was accepted so far: the heads of all streams, and who is who.
+"""The trust ledger: the newest accepted document of each stream, and all identities.
 
-The ledger is rebuilt at every start by judging the stored envelopes again (`replay`),
-so a changed byte on a disk or in a database never becomes trust. On replay a document
-needs only to be genuine: expiry, scope, revocation and threshold are judged once, when
-it is first accepted, so that a restart believes what was believed before it.
+The ledger is rebuilt at every start by verifying the stored envelopes again (replay),
+so data modified on disk or in a database is never trusted. On replay a document only
+has to be authentic. Expiry, scope, revocation and threshold are checked once, when it
+is first accepted, so that a restart does not change what is trusted.
 """
 
 from collections.abc import Mapping
@@ -56,31 +56,31 @@ class Enrolled(msgspec.Struct, frozen=True, kw_only=True, gc=False):
 
 
 class Word(msgspec.Struct, frozen=True, kw_only=True, gc=False):
-    """Who approved a device, and for whose secrets ("": everybody's)."""
+    """One approval of a device: its signers, and the scope ("" for all secrets)."""
 
     signers: tuple[str, ...]
     scope: str = ""
 
 
 class Approval(msgspec.Struct, frozen=True, kw_only=True, gc=False):
-    """Every operator's approval of a device's keys.
+    """All operator approvals of a device's keys.
 
-    A `Node` document replaces the one before, so a narrow operator who sets a label
-    would otherwise take a wider approval away.
+    A `Node` document replaces the previous one. Without this record, a narrowly scoped
+    operator who sets a label would cancel a wider approval.
     """
 
     member: str
-    """Digest of the member document they are about."""
+    """Digest of the approved member document."""
     words: tuple[Word, ...] = ()
 
 
 @dataclass(slots=True, kw_only=True)
 class Ledger:
-    """Everything judging needs to remember; only `record` adds to it.
+    """The state that documents are verified against; only `record` adds to it.
 
-    ``anchor`` is the fingerprint of the root key set the first trust document must
-    carry. ``me`` is this device's id on a device, "" elsewhere.
-    ``counts_uses`` is set where all members of a voucher are seen: on the hub.
+    ``anchor`` is the fingerprint of the root keys that the first trust document must
+    have. ``me`` is the device's id on a device, and "" elsewhere. ``counts_uses`` is
+    set on the hub, which sees all members of a voucher.
     """
 
     fleet: str
@@ -89,21 +89,21 @@ class Ledger:
     counts_uses: bool = False
     floor: float = 0.0
     revision: int = field(default=0, compare=False)
-    """Counts changes: what was computed from a ledger holds while it stands still."""
+    """Counts changes; values derived from the ledger are valid until it changes."""
     trust: Trust | None = None
     revocation: Revocation | None = None
     gone: frozenset[str] = frozenset()
     """Devices that the newest revocation lists."""
     closed: frozenset[str] = frozenset()
-    """Vouchers that it lists."""
+    """Vouchers that the newest revocation lists."""
     heads: dict[str, Head] = field(default_factory=dict)
     operators: dict[str, Operator] = field(default_factory=dict)
-    """Every operator key a trust document ever named: what they signed stays."""
+    """Every operator key that was ever trusted, so that its documents stay valid."""
     hubs: set[str] = field(default_factory=set)
     """Every hub key a trust document ever named, for the same reason."""
     vouchers: dict[str, Voucher] = field(default_factory=dict)
     signed: dict[str, frozenset[str]] = field(default_factory=dict)
-    """Stream of a voucher, deployment or integration → the keys on its newest."""
+    """Stream of a voucher, deployment or integration → its newest signers."""
     members: dict[str, Enrolled] = field(default_factory=dict)
     names: dict[str, str] = field(default_factory=dict)
     """Node name → id of the device that had it first and was not revoked."""
@@ -112,17 +112,17 @@ class Ledger:
     approvals: dict[str, Approval] = field(default_factory=dict)
     deployments: dict[str, Deployment] = field(default_factory=dict)
     assignment: Assignment | None = None
-    """On a device: the newest word of the hub to it."""
+    """On a device: its newest assignment from the hub."""
     beacon: Beacon | None = None
     secrets: dict[str, dict[str, int]] = field(default_factory=dict)
     """Secret name → recipient → version."""
     others: dict[type[Document], dict[str, Document]] = field(default_factory=dict)
-    """What has no field of its own: kind → rest of the stream's name → the newest."""
+    """All other documents: type → stream name without its prefix → the newest."""
 
     def newest(self, shape: type[Kept]) -> Mapping[str, Kept]:
-        """Return the newest documents of a kind, by the rest of their streams."""
-        found = cast("dict[str, Kept]", self.others.get(shape, {}))
-        return MappingProxyType(found)
+        """Return the newest documents of a type, by stream name without its prefix."""
+        by_name = cast("dict[str, Kept]", self.others.get(shape, {}))
+        return MappingProxyType(by_name)
 
     @property
     def plans(self) -> Mapping[str, Plan]:
@@ -131,23 +131,23 @@ class Ledger:
 
     @property
     def voters(self) -> Mapping[str, Voters]:
-        """Return for each site whose grants make a lease there."""
+        """Return the lease voters of each site."""
         return self.newest(Voters)
 
     @property
     def integrations(self) -> Mapping[str, Integration]:
-        """Return the operators' newest word on each program that reads the fleet."""
+        """Return the newest document of each integration."""
         return self.newest(Integration)
 
     @property
     def controls(self) -> Mapping[str, Control]:
-        """Return the operators' newest word on the rollout of each deployment."""
+        """Return the newest rollout command for each deployment."""
         return self.newest(Control)
 
     def quiet(self, now: float) -> Mapping[str, float]:
-        """Return the sites at which somebody works, and until when."""
-        words = self.newest(Maintenance)
-        return {site: each.until for site, each in words.items() if each.until > now}
+        """Return the sites in a maintenance window, each with its end time."""
+        windows = self.newest(Maintenance)
+        return {site: each.until for site, each in windows.items() if each.until > now}
 
     @property
     def plan(self) -> Plan | None:
@@ -155,48 +155,49 @@ class Ledger:
         return self.plans.get(self.site_of(self.me))
 
     def word_on(self, device: str) -> Node | Voucher | None:
-        """Return what gives a device its site and labels: its word, or its token's."""
+        """Return the source of a device's site and labels: node document or voucher."""
         if device in self.nodes:
             return self.nodes[device]
         enrolled = self.members.get(device)
         return self.vouchers.get(enrolled.member.voucher) if enrolled else None
 
     def site_of(self, device: str) -> str:
-        """Return where operators said a device is, "" where none is known to have."""
-        word = self.word_on(device)
-        return word.site if word else ""
+        """Return the site that operators assigned to a device, or "" if unknown."""
+        source = self.word_on(device)
+        return source.site if source else ""
 
     def may_run(self, device: str) -> bool:
-        """Return whether operators let a member run things.
+        """Return whether a member is allowed to run workloads.
 
-        It needs their approval only if its token says so. A token whose document was
-        lost takes nothing from whom it let in.
+        It needs an operator's approval only if its join token requires that. If the
+        token's document is lost, the devices that joined with it are not affected.
         """
-        word = self.word_on(device)
+        source = self.word_on(device)
         return device in self.members and not (
-            isinstance(word, Voucher) and word.approve
+            isinstance(source, Voucher) and source.approve
         )
 
     def head(self, stream: str) -> Head | None:
-        """Return the newest accepted of a stream."""
+        """Return the newest accepted version of a stream."""
         return self.heads.get(stream)
 
     def owner(self, stream: str) -> str | None:
-        """Return the scope that signs for a stream, None while nobody does.
+        """Return the scope that owns a stream, or None if it has no document yet.
 
-        A floor of the join file is a head without a document: it owns nothing.
+        A version floor from the join file is a head without a document, and has no
+        owner.
         """
         head = self.heads.get(stream)
         return head.scope if head is not None and head.digest else None
 
     def is_hidden(self, stream: str) -> bool:
-        """Return whether the newest of a stream was held once and is not at hand.
+        """Return whether a stream's newest document was accepted once but is missing.
 
-        Its counter is remembered, its content is not: the file was damaged, or whoever
-        shows us documents leaves it out. Only for streams whose content decides who is
-        trusted; building the next version on what is left would undo the newest.
+        Its version is remembered but its content is not: the file was damaged, or the
+        sender is withholding it. This applies only to streams that decide who is
+        trusted, where building on an older version would undo the newest.
         """
-        kind, _, device = stream.partition("/")  # of voters: a site
+        kind, _, device = stream.partition("/")  # for voters, a site
         enrolled = self.members.get(device)
         held: dict[str, Document | None] = {
             "trust": self.trust,
@@ -212,23 +213,23 @@ class Ledger:
         return document is None or document.counter < head.counter
 
     def is_revoked(self, device: str) -> bool:
-        """Return whether the device, or the voucher it came by, was revoked."""
+        """Return whether the device, or the voucher it joined with, was revoked."""
         if device in self.gone:
             return True
         enrolled = self.members.get(device) if self.closed else None
         return enrolled is not None and enrolled.member.voucher in self.closed
 
     def has_ended(self, name: str) -> bool:
-        """Return whether the newest word on a deployment is its end."""
+        """Return whether a deployment's newest document is its deletion."""
         is_known = self.owner(f"deployment/{name}") is not None
         return is_known and name not in self.deployments
 
     def member_named(self, name: str) -> Enrolled | None:
-        """Return the device that carries a node name."""
+        """Return the member with this node name."""
         return self.members.get(self.names.get(name, ""))
 
     def record(self, accepted: Accepted | Known) -> None:
-        """Remember an accepted document; call it once the bytes are safe."""
+        """Record an accepted document; call this once its bytes are stored durably."""
         document = accepted.document
         scope = getattr(document, "scope", "")
         head = Head(counter=document.counter, digest=accepted.digest, scope=scope)
@@ -239,13 +240,13 @@ class Ledger:
         self._remember_signers(document, accepted.signers & self.operators.keys())
 
     def forget_secret(self, stream: str) -> None:
-        """Hold a box no longer; its counter stays."""
+        """Forget a sealed secret, but keep its version counter."""
         name, _, recipient = stream.removeprefix("secret/").rpartition("/")
         self.revision += 1
         self.secrets.get(name, {}).pop(recipient, None)
 
     def take_over(self, other: "Ledger") -> None:
-        """Become what ``other`` is: what was read from disk after a failed write."""
+        """Replace this ledger's state with one reloaded after a failed write."""
         revision = self.revision + 1
         for name in (each.name for each in fields(self)):
             setattr(self, name, getattr(other, name))
@@ -289,26 +290,28 @@ class Ledger:
             case Beacon():
                 self.beacon = document
             case Report() | CertificateRequest():
-                pass  # of every device, and read by nobody here
+                pass  # one per device, and never read from the ledger
             case _:
                 name = document.stream.partition("/")[2]
                 self.others.setdefault(type(document), {})[name] = document
 
     def _remember_signers(self, document: Document, signers: frozenset[str]) -> None:
-        """Note who signed what may not outlive its signer's right to sign."""
+        """Record the signers of documents that depend on their continued authority."""
         match document:
             case Voucher() | Deployment() | Integration():
                 self.signed[document.stream] = signers
             case Tombstone():
                 self.signed.pop(document.stream, None)
             case Node() if signers:
-                word = Word(signers=tuple(sorted(signers)), scope=document.scope)
+                approval = Word(signers=tuple(sorted(signers)), scope=document.scope)
                 held = self.approvals.get(document.device)
                 is_same = held is not None and held.member == document.member
-                words = held.words if held and is_same else ()
+                approvals = held.words if held and is_same else ()
                 self.approvals[document.device] = Approval(
                     member=document.member,
-                    words=words if word in words else (*words, word),
+                    words=approvals
+                    if approval in approvals
+                    else (*approvals, approval),
                 )
             case _:
                 pass
@@ -322,5 +325,5 @@ class Ledger:
 
 
 def fingerprint(root: documents.KeySet) -> str:
-    """Return what people compare and join files carry: the digest of the root keys."""
+    """Return the digest of the root keys, which join files carry and people compare."""
     return documents.identity(root)

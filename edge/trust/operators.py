@@ -1,4 +1,4 @@
-"""Rules for what operators sign."""
+"""Verification rules for documents that operators sign."""
 
 from collections.abc import Mapping
 from functools import partial
@@ -32,89 +32,94 @@ from edge.trust.ledger import Enrolled
 from edge.trust.verdict import Refused
 
 Standing = tuple[str, dict[str, str]]
-"""A device's site and labels."""
 
 
 def revocation(claim: Claim) -> Refused | None:
-    """An unscoped operator revokes; nothing ever leaves the list."""
+    """Verify a revocation: it needs an unscoped operator, and may only add entries."""
     document = cast("Revocation", claim.document)  # the rule table pairs kind and rule
-    beyond = "only an operator without a scope revokes"
-    refused = authority.consent(claim, authority.is_fleet_wide, beyond)
+    problem = "only an operator without a scope may revoke"
+    refused = authority.consent(claim, authority.is_fleet_wide, problem)
     before = claim.ledger.revocation
     if refused or claim.is_settled or before is None:
         return refused
     if document.version < before.version:
-        return None  # rolled back, which has its own name
-    is_kept = set(before.devices) <= set(document.devices) and set(
+        return None  # the version check rejects it as rolled back
+    is_superset = set(before.devices) <= set(document.devices) and set(
         before.vouchers
     ) <= set(document.vouchers)
-    return None if is_kept else Refused(reason="rolled-back", problem="it forgets some")
+    return (
+        None
+        if is_superset
+        else Refused(reason="rolled-back", problem="it drops entries")
+    )
 
 
 def voucher(claim: Claim) -> Refused | None:
-    """An operator vouches, inside the scope, for a window that makes sense.
+    """Verify an enrolment voucher: within the signer's scope, with a valid window.
 
-    A device that the hub forgot brings what it joined by, whoever may sign today;
-    newcomers are let in by `edge.trust.devices`.
+    A device that the hub forgot may resubmit its voucher even if the signer is no
+    longer authorised. New devices are checked in `edge.trust.devices`.
     """
     document = cast("Voucher", claim.document)
     if claim.is_held and claim.ledger.counts_uses:
         claim = msgspec.structs.replace(claim, now=None)
     if document.closes_at <= document.opens_at:
         return Refused(reason="malformed", problem="the voucher closes before it opens")
-    covers = partial(_reaches, ((document.site, document.labels),))
-    reach = _both(_named(document.scope), covers)
-    refused = authority.consent(claim, reach, _beyond(document.site))
-    return refused or _odd_label(document.labels)
+    covers = partial(_covers_devices, ((document.site, document.labels),))
+    reach = _both(_may_sign_as(document.scope), covers)
+    refused = authority.consent(claim, reach, _device_scope_problem(document.site))
+    return refused or _check_labels(document.labels)
 
 
 def node(claim: Claim) -> Refused | None:
-    """An operator speaks of a member that is known, by its digest.
+    """Verify an operator's approval of a known member, identified by its digest.
 
-    A scope must reach the device as it stands *and* as it would be, or one could pull
-    its neighbours' devices over. Devices see only the newest word on a neighbour, not
-    those before it; for them it must reach what is said now.
+    The scope must cover the device both before *and* after the change, or an operator
+    could take over another scope's devices. A device sees only the newest document
+    about a neighbour, so there the scope must cover only the new state.
     """
     document = cast("Node", claim.document)
-    reach = _node_reach(claim, document)
-    refused = authority.consent(claim, reach, _beyond(document.site))
-    refused = refused or _odd_label(document.labels)
+    reach = _node_scope_check(claim, document)
+    refused = authority.consent(claim, reach, _device_scope_problem(document.site))
+    refused = refused or _check_labels(document.labels)
     if refused:
         return refused
     return None if claim.is_settled else _wrong_member(claim, document)
 
 
 def voters(claim: Claim) -> Refused | None:
-    """An operator names a site's voters; each version changes one of them at most."""
+    """Verify a site's voter list; each version changes at most one voter."""
     document = cast("Voters", claim.document)
-    covers = partial(_reaches, ((document.site, {}),))
-    reach = _both(_named(document.scope), covers)
-    beyond = f"the voters of site {document.site!r} are beyond the scope"
-    refused = authority.consent(claim, reach, beyond)
+    covers = partial(_covers_devices, ((document.site, {}),))
+    reach = _both(_may_sign_as(document.scope), covers)
+    problem = f"the voters of site {document.site!r} are beyond the scope"
+    refused = authority.consent(claim, reach, problem)
     if refused or claim.is_settled:
         return refused
-    return _elsewhere(claim, document) or _unlike(claim, document)
+    return _check_voters_site(claim, document) or _check_voter_changes(claim, document)
 
 
 def maintenance(claim: Claim) -> Refused | None:
-    """An operator whose scope reaches a whole site speaks for it."""
+    """Verify a maintenance window or site settings: the scope must cover the site."""
     document = cast("Maintenance | SiteSettings", claim.document)
-    reach = _both(_named(document.scope), partial(_reaches, ((document.site, {}),)))
+    reach = _both(
+        _may_sign_as(document.scope), partial(_covers_devices, ((document.site, {}),))
+    )
     return authority.consent(
         claim, reach, f"site {document.site!r} is beyond the scope"
     )
 
 
 def deployment(claim: Claim) -> Refused | None:
-    """An operator deploys under a name of its scope, within what it covers."""
+    """Verify a deployment: the signer's scope must own its name and cover it."""
     document = cast("Deployment", claim.document)
     names = [workload.name for workload in document.workloads]
     if len(set(names)) != len(names):
-        return Refused(reason="malformed", problem="two workloads have one name")
-    if said := _rollout_problem(document):
-        return Refused(reason="malformed", problem=said)
+        return Refused(reason="malformed", problem="two workloads share a name")
+    if problem := _rollout_problem(document):
+        return Refused(reason="malformed", problem=problem)
     owns = _owns(claim, document.stream, document.scope)
-    refused = authority.consent(claim, owns, _others(document.stream))
+    refused = authority.consent(claim, owns, _ownership_problem(document.stream))
     if not (refused or claim.is_settled or claim.is_held):
         refused = host.refusal(document)
     for workload in document.workloads:
@@ -127,29 +132,29 @@ def deployment(claim: Claim) -> Refused | None:
 
 
 def tombstone(claim: Claim) -> Refused | None:
-    """Whoever may deploy under a name may end it."""
+    """Verify a deletion: an operator who may deploy under a name may delete it."""
     document = cast("Tombstone", claim.document)
     owns = _owns(claim, document.stream, document.scope)
-    return authority.consent(claim, owns, _others(document.stream))
+    return authority.consent(claim, owns, _ownership_problem(document.stream))
 
 
 def control(claim: Claim) -> Refused | None:
-    """Whoever may deploy under a name may pause, promote or abort it."""
+    """Verify a rollout command: it needs the same scope as the deployment."""
     document = cast("Control", claim.document)
     owns = _owns(claim, f"deployment/{document.name}", document.scope)
-    return authority.consent(claim, owns, _others(document.stream))
+    return authority.consent(claim, owns, _ownership_problem(document.stream))
 
 
 def secret(claim: Claim) -> Refused | None:
-    """An operator seals for a device or for operators; a device takes only its own.
+    """Verify a sealed secret; a device accepts only those addressed to it.
 
-    Its deployment may not be known yet: `open_secret` compares the scopes again.
+    Its deployment may not be known yet, so `open_secret` compares the scopes again.
     """
     document = cast("Secret", claim.document)
     owner = f"deployment/{document.name.partition('/')[0]}"
     stream = owner if claim.ledger.owner(owner) is not None else document.stream
     owns = _owns(claim, stream, document.scope)
-    refused = authority.consent(claim, owns, _others(document.name))
+    refused = authority.consent(claim, owns, _ownership_problem(document.name))
     if refused:
         return refused
     if claim.ledger.me and document.recipient != claim.ledger.me:
@@ -159,28 +164,28 @@ def secret(claim: Claim) -> Refused | None:
 
 
 def integration(claim: Claim) -> Refused | None:
-    """What reads the fleet sees every site; devices have nothing to do with it."""
+    """Verify an integration: it sees every site, and only the hub accepts it."""
     if claim.ledger.me:
         return Refused(reason="wrong-recipient", problem="it is for the hub")
-    beyond = "an integration sees every site: only an operator without a scope may add"
-    return authority.consent(claim, authority.is_fleet_wide, beyond)
+    problem = "an integration sees every site: only an operator without a scope may add"
+    return authority.consent(claim, authority.is_fleet_wide, problem)
 
 
 def _host_problem(claim: Claim, reach: Reach, workload: Workload) -> Refused | None:
-    """Return what of the device itself the signers may not give a workload."""
-    beyond = "" if claim.is_held else host.problem(workload)
-    if not beyond:
+    """Reject a workload that needs host access which its signers do not have."""
+    problem = "" if claim.is_held else host.problem(workload)
+    if not problem:
         return None
-    return authority.consent(claim, _both(reach, host.covers), beyond)
+    return authority.consent(claim, _both(reach, host.covers), problem)
 
 
 def _rollout_problem(document: Deployment) -> str:
-    """Return why nobody could follow its rollout, "" if one could.
+    """Return why a deployment's rollout settings are invalid, or "".
 
-    Not whether its zone is known: that differs from one machine to the next.
+    The time zone is not checked, because known zones differ between machines.
     """
     if document.fallback and document.fallback >= document.version:
-        return f"version {document.version} cannot go back to {document.fallback}"
+        return f"revision {document.version} cannot roll back to {document.fallback}"
     rollout = document.rollout
     if rollout is None:
         return ""
@@ -188,7 +193,7 @@ def _rollout_problem(document: Deployment) -> str:
     return waves.problem(rollout) or window
 
 
-def _elsewhere(claim: Claim, document: Voters) -> Refused | None:
+def _check_voters_site(claim: Claim, document: Voters) -> Refused | None:
     ledger = claim.ledger
     if not ledger.me or document.site == ledger.site_of(ledger.me):
         return None
@@ -196,10 +201,10 @@ def _elsewhere(claim: Claim, document: Voters) -> Refused | None:
     return Refused(reason="wrong-recipient", problem=problem)
 
 
-def _unlike(claim: Claim, document: Voters) -> Refused | None:
-    """Return how voters changed too much: two majorities might not meet.
+def _check_voter_changes(claim: Claim, document: Voters) -> Refused | None:
+    """Reject a change so large that the old and new majorities might not overlap.
 
-    Whoever missed versions in between compares with as many changes as there were.
+    A reader that missed versions allows one change for each of them.
     """
     named, before = set(document.voters), claim.ledger.voters.get(document.site)
     if len(named) < len(document.voters):
@@ -213,46 +218,46 @@ def _unlike(claim: Claim, document: Voters) -> Refused | None:
     return Refused(reason="out-of-limits", problem=problem)
 
 
-def _node_reach(claim: Claim, document: Node) -> Reach:
+def _node_scope_check(claim: Claim, document: Node) -> Reach:
     if claim.ledger.me not in {"", document.device}:
-        stands = partial(_reaches, ((document.site, document.labels),))
-        return _both(_named(document.scope), stands)
-    before = _standing(claim, document.device)
+        covers_new = partial(_covers_devices, ((document.site, document.labels),))
+        return _both(_may_sign_as(document.scope), covers_new)
+    before = _site_and_labels(claim, document.device)
     if before is None:
         return authority.is_fleet_wide
-    covers = partial(_reaches, (before, (document.site, document.labels)))
-    return _both(_named(document.scope), covers)
+    covers = partial(_covers_devices, (before, (document.site, document.labels)))
+    return _both(_may_sign_as(document.scope), covers)
 
 
-def _standing(claim: Claim, device: str) -> Standing | None:
-    """Return what operators said of a device so far, None when nothing is known."""
-    word = claim.ledger.word_on(device)
-    return (word.site, word.labels) if word else None
+def _site_and_labels(claim: Claim, device: str) -> Standing | None:
+    """Return a device's current site and labels, or None if they are unknown."""
+    source = claim.ledger.word_on(device)
+    return (source.site, source.labels) if source else None
 
 
 def _wrong_member(claim: Claim, document: Node) -> Refused | None:
     enrolled = claim.ledger.members.get(document.device)
     if enrolled is None:
         return Refused(reason="unknown-device", problem=f"no member {document.device}")
-    if enrolled.member.name != document.name or not _is_of(claim, document, enrolled):
+    if enrolled.member.name != document.name or not _approves_member(
+        claim, document, enrolled
+    ):
         return Refused(reason="wrong-member", problem="it approves another member")
     return None
 
 
-def _is_of(claim: Claim, document: Node, enrolled: Enrolled) -> bool:
-    """Return whether the approved member is the known one, or led to it by its keys.
+def _approves_member(claim: Claim, document: Node, enrolled: Enrolled) -> bool:
+    """Return whether the approved member is the known one or an earlier version of it.
 
-    A device may see a neighbour's newest member document only.
+    A device may see only a neighbour's newest member document.
     """
-    is_others = claim.ledger.me not in {"", document.device}
-    is_later = is_others and enrolled.member.version > 1
+    is_neighbour = claim.ledger.me not in {"", document.device}
+    is_later = is_neighbour and enrolled.member.version > 1
     return enrolled.digest == document.member or is_later
 
 
-def _reaches(standings: tuple[Standing, ...], scope: Scope) -> bool:
-    return all(
-        authority.covers_device(scope, site, labels) for site, labels in standings
-    )
+def _covers_devices(devices: tuple[Standing, ...], scope: Scope) -> bool:
+    return all(authority.covers_device(scope, site, labels) for site, labels in devices)
 
 
 def _owns(claim: Claim, stream: str, name: str) -> Reach:
@@ -260,8 +265,8 @@ def _owns(claim: Claim, stream: str, name: str) -> Reach:
     return partial(authority.covers_name, owner=owner, name=name)
 
 
-def _named(name: str) -> Reach:
-    """Return who may sign as ``name`` for what belongs to nobody yet."""
+def _may_sign_as(name: str) -> Reach:
+    """Return the check for signing as scope ``name`` on something unowned."""
     return partial(authority.covers_name, owner=None, name=name)
 
 
@@ -269,19 +274,21 @@ def _both(first: Reach, second: Reach) -> Reach:
     return lambda scope: first(scope) and second(scope)
 
 
-def _odd_label(labels: dict[str, str]) -> Refused | None:
-    """What a device says of itself (``fact.``) never comes from an operator."""
-    odd = [key for key, value in labels.items() if not is_label(key, value)]
-    if not odd:
+def _check_labels(labels: dict[str, str]) -> Refused | None:
+    """Reject invalid labels, including ``fact.`` ones, which only devices set."""
+    invalid = [key for key, value in labels.items() if not is_label(key, value)]
+    if not invalid:
         return None
-    return Refused(reason="malformed", problem=f"{odd[0][:64]!r} is no label to give")
+    return Refused(
+        reason="malformed", problem=f"{invalid[0][:64]!r} is not a valid label"
+    )
 
 
-def _beyond(site: str) -> str:
+def _device_scope_problem(site: str) -> str:
     return f"a device at site {site!r} with these labels is beyond the scope"
 
 
-def _others(stream: str) -> str:
+def _ownership_problem(stream: str) -> str:
     return f"{stream} belongs to another scope"
 
 

@@ -1,8 +1,7 @@
-"""Rules for what root signs: who is root, operator and hub from now on.
+"""Verification rules for the trust document, which names root, operators and hubs.
 
-Version N+1 carries the signatures of N's root keys and of its own. Beyond that a
-document is refused that root can only have signed by mistake, because devices would
-have no way back from it.
+Version N+1 must be signed by N's root keys and by its own. A document that root can
+only have signed by mistake is rejected too, because devices could not recover from it.
 """
 
 from typing import cast
@@ -19,18 +18,18 @@ from edge.trust.versions import JUMP_MAX
 
 
 def trust(claim: Claim) -> Refused | None:
-    """Root signs N+1 with N's keys and its own; the first one meets the anchor."""
+    """Verify a trust document against the previous one, or the first by its anchor."""
     document = cast("Trust", claim.document)
     current = claim.ledger.trust
     if not authority.meets(document.root, claim.signers):
         return _not_authorised("its own root keys did not sign it")
     if current is None:
-        return _anchored(document, claim.ledger) or _odd(document, 0)
+        return _anchored(document, claim.ledger) or _check_plausible(document, 0)
     if not authority.meets(current.root, claim.signers):
-        return _not_authorised("the root keys held so far did not sign it")
+        return _not_authorised("the current root keys did not sign it")
     if document.generation < current.generation:
-        return Refused(reason="rolled-back", problem="its hub generation goes back")
-    return _odd(document, current.generation)
+        return Refused(reason="rolled-back", problem="its hub generation is older")
+    return _check_plausible(document, current.generation)
 
 
 def _anchored(document: Trust, ledger: Ledger) -> Refused | None:
@@ -40,44 +39,46 @@ def _anchored(document: Trust, ledger: Ledger) -> Refused | None:
     return _not_authorised(problem)
 
 
-def _odd(document: Trust, generation: int) -> Refused | None:
-    """Return what root cannot have meant."""
+def _check_plausible(document: Trust, generation: int) -> Refused | None:
+    """Reject a document that root can only have signed by mistake."""
     if document.generation - generation > JUMP_MAX:
-        return Refused(reason="counter-jump", problem="its hub generation leaps")
+        return Refused(reason="counter-jump", problem="its hub generation jumps")
     operators = document.operators
     if operators and all(each.expires_at <= document.issued_at for each in operators):
         problem = "every operator had expired when it was signed; check the clock"
         return Refused(reason="expired", problem=problem)
-    problem = _twice(document) or _odd_scope([each.scope for each in operators])
+    problem = _duplicate_key_problem(document) or _scope_problem(
+        [each.scope for each in operators]
+    )
     return Refused(reason="malformed", problem=problem) if problem else None
 
 
-def _twice(document: Trust) -> str:
-    """A key with two roles would make a hub an operator."""
+def _duplicate_key_problem(document: Trust) -> str:
+    """Reject a key with two roles, which could make a hub an operator."""
     keys = [
         *document.root.keys,
         *(each.key for each in document.operators),
         *(each.key for each in document.hubs),
     ]
-    return "" if len(set(keys)) == len(keys) else "one key is named twice"
+    return "" if len(set(keys)) == len(keys) else "a key is listed twice"
 
 
-def _odd_scope(scopes: list[Scope]) -> str:
-    """A scope is recognised by its name, so a name stands for one set of limits.
+def _scope_problem(scopes: list[Scope]) -> str:
+    """Scopes are identified by name, so each name must have one set of limits.
 
-    Which of its operators reach the device itself is no limit of that kind.
+    Host access may differ between the operators of one scope.
     """
     limits: dict[str, Scope] = {"": Scope()}
     for scope in scopes:
-        alike = msgspec.structs.replace(scope, host=False) if scope.name else scope
-        if limits.setdefault(scope.name, alike) != alike:
+        comparable = msgspec.structs.replace(scope, host=False) if scope.name else scope
+        if limits.setdefault(scope.name, comparable) != comparable:
             return (
                 f"two scopes are called {scope.name!r}"
                 if scope.name
                 else "a scope with limits needs a name"
             )
         if not all(is_label(key, value) for key, value in scope.labels.items()):
-            return f"scope {scope.name!r} asks for what is no label to give"
+            return f"scope {scope.name!r} has an invalid label"
     return ""
 
 

@@ -1,9 +1,8 @@
-"""Who may be given a secret, and how the one who was opens it.
+"""Decides who may receive a secret, and decrypts secrets for their recipient.
 
-The inside of a box says the same as the outside and is signed too: a box can be made by
-anyone, and a value meant for another device, name or version must not pass as this one.
-Scopes are compared when it is opened, because a secret may arrive before the deployment
-that says whose name it bears.
+The plaintext repeats the outer document's fields and is signed too. Anyone can create a
+sealed box, and a value meant for another device, name or version must not be accepted.
+Scopes are compared at decryption, because a secret may arrive before its deployment.
 """
 
 from edge import documents, envelope, sealing
@@ -15,10 +14,10 @@ from edge.trust.verdict import Refused
 
 
 def doubt(ledger: Ledger, device: str) -> Refused | None:
-    """Return why nothing may be entrusted to a device, approved or not.
+    """Return why a device must not be trusted, even if approved; else None.
 
-    Whoever shows us documents may hide the newest: a revocation, or an operator's last
-    word on the device. Their counters are remembered, so that is found out.
+    A sender may withhold the newest revocation or node document. The ledger remembers
+    their versions, so that is detected.
     """
     enrolled = ledger.members.get(device)
     if enrolled is None:
@@ -28,15 +27,15 @@ def doubt(ledger: Ledger, device: str) -> Refused | None:
         return Refused(reason="revoked", problem=f"{node} was revoked")
     for stream in ("trust", "revocation", f"member/{device}", f"node/{device}"):
         if ledger.is_hidden(stream):
-            problem = f"the newest {stream} was seen before, and is not shown now"
+            problem = f"the newest {stream} was seen before, but is now missing"
             return Refused(reason="rolled-back", problem=problem)
     return None
 
 
 def approvers(ledger: Ledger, device: str) -> frozenset[str]:
-    """Return the scopes for whose secrets operators of today approved a device's keys.
+    """Return the scopes whose current operators have approved a device's keys.
 
-    "" is the whole fleet, and good for every scope.
+    "" stands for the whole fleet, and is valid for every scope.
     """
     enrolled, approval = ledger.members.get(device), ledger.approvals.get(device)
     if enrolled is None or approval is None or approval.member != enrolled.digest:
@@ -49,18 +48,18 @@ def approvers(ledger: Ledger, device: str) -> frozenset[str]:
 
 
 def withheld(ledger: Ledger, name: str, device: str) -> Refused | None:
-    """Return why secret ``name`` must not be sealed to a device, None if it may be.
+    """Return why secret ``name`` must not be sealed to a device, or None if it may.
 
-    The chain of a join token makes a device a member; secrets need an operator's word
-    on exactly these keys, and by an operator who could deploy under the same name:
-    labels of a narrower scope would otherwise attract the secrets of a wider one.
+    A join token only makes a device a member. Secrets need an approval of exactly these
+    keys, by an operator who could deploy under the same name. Otherwise a narrower
+    scope could use labels to attract the secrets of a wider one.
     """
     refused = doubt(ledger, device)
     if refused is not None:
         return refused
     node, scopes = ledger.members[device].member.name, approvers(ledger, device)
     if not scopes:
-        problem = f"no operator of today approved {node} with these keys"
+        problem = f"no current operator approved {node} with these keys"
         return Refused(reason="wrong-member", problem=problem)
     if not scopes & {"", ledger.owner(_deployment_stream(name))}:
         problem = f"{node} was approved by scope {min(scopes)!r} alone"
@@ -69,22 +68,22 @@ def withheld(ledger: Ledger, name: str, device: str) -> Refused | None:
 
 
 def open_secret(secret: Secret, key: sealing.Opener, ledger: Ledger) -> bytes:
-    """Return the secret's bytes; raise `TrustError` unless an operator meant us."""
+    """Decrypt and verify a secret; raise `TrustError` unless it is meant for us."""
     owner = ledger.owner(_deployment_stream(secret.name))
     if secret.scope and owner is not None and secret.scope != owner:
         raise _unusable(secret, "out-of-scope", "its deployment has another scope")
     try:
         sealed = envelope.decode(key.open(sealing.from_text(secret.box)))
         if not envelope.signers(sealed) & ledger.operators.keys():
-            problem = "no operator signed the inside"
+            problem = "no operator signed its content"
             raise _unusable(secret, "not-authorised", problem)
         value = documents.parse(sealed.payload_type, sealed.body)
         if not isinstance(value, SecretValue) or not _is_same(secret, value):
-            problem = "the inside is for something else"
+            problem = "its content is for another secret or recipient"
             raise _unusable(secret, "re-wrapped", problem)
         return sealing.from_text(value.value)
     except (WireError, ValueError) as error:
-        raise _unusable(secret, "malformed", "the inside is damaged") from error
+        raise _unusable(secret, "malformed", "its content is damaged") from error
 
 
 def _is_same(secret: Secret, value: SecretValue) -> bool:
@@ -97,11 +96,11 @@ def _is_same(secret: Secret, value: SecretValue) -> bool:
 
 
 def readers(trust: Trust, scope: str, now: float) -> tuple[Operator, ...]:
-    """Return the operators whom the secrets of a scope's deployments are for.
+    """Return the operators who may read the secrets of a scope's deployments.
 
-    Those of that scope and those without one, as long as their keys are good: the key
-    of another scope's operator must not open the whole fleet's secrets. ``now`` in
-    seconds since the epoch.
+    These are the unexpired operators of that scope and those without a scope, so that
+    one scope's key cannot decrypt the whole fleet's secrets. ``now`` is in epoch
+    seconds.
     """
     return tuple(
         each

@@ -1,6 +1,6 @@
-"""What comes of judging a document: accepted, known already, or refused by name.
+"""The results of verifying a document: accepted, already known, or rejected.
 
-Refusals are expected, so they are values. Each has a name it is counted under.
+Rejections are expected, so they are values. Each has a reason code for counting.
 """
 
 from typing import Literal
@@ -40,7 +40,7 @@ Reason = Literal[
 
 
 class Accepted(msgspec.Struct, frozen=True, kw_only=True):
-    """A new document that counts; nothing was recorded yet."""
+    """A valid new document; it has not been recorded yet."""
 
     document: Document
     digest: str
@@ -49,7 +49,7 @@ class Accepted(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Known(msgspec.Struct, frozen=True, kw_only=True):
-    """The very document that is held already, in case its file was lost."""
+    """A document that was accepted before; returned in case its file was lost."""
 
     document: Document
     digest: str
@@ -58,7 +58,7 @@ class Known(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Refused(msgspec.Struct, frozen=True, kw_only=True):
-    """A document that changes nothing, with the name it is counted under."""
+    """A rejected document, with a reason code and a message."""
 
     reason: Reason
     problem: str

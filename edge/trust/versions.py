@@ -1,10 +1,10 @@
-"""Nothing goes backwards: the rule for every stream's counter.
+"""Rollback protection: the version counter of a stream never decreases.
 
-Newer than the head is accepted, the same digest is known, the same number with another
-digest is a conflict that only the next number ends. Jumps are capped, so that no one
-document uses up the numbers there are. Whoever holds nothing believes no more than a
-jump either: otherwise a newcomer could be led to a number that everybody else, and so
-the next honest document, cannot reach.
+A newer version is accepted, and the same digest is already known. The same version with
+another digest is a conflict, which only the next version resolves. Jumps are limited,
+so that one document cannot exhaust the counter. The limit also applies to a reader with
+no document yet, which could otherwise be led to a version that no honest document can
+reach.
 """
 
 from edge.documents import Document
@@ -12,15 +12,20 @@ from edge.trust.ledger import Head
 from edge.trust.verdict import Refused
 
 JUMP_MAX = 1_000_000
-"""Versions a document may be ahead: a device that lay in a drawer for years catches up
-in one step, and 2**53 numbers last for nine billion such leaps."""
+"""How many versions a document may skip.
+
+A device that was off for years catches up in one step, and 2**53 versions last for nine
+billion such jumps.
+"""
 SEQ_JUMP_MAX = 2**40
-"""Sequence numbers a machine may be ahead: 1,000 a second for 30 years. Root takes them
-back by raising the generation."""
+"""How many sequence numbers a machine may skip: 1,000 a second for 30 years.
+
+Root resets them by raising the generation.
+"""
 
 
 def refusal(document: Document, digest: str, head: Head | None) -> Refused | None:
-    """Return why the counter is refused, None when it is newer or the very same."""
+    """Return why a document's version is rejected, or None if it is new or known."""
     counter = document.counter
     held = head.counter if head else (0,) * len(counter)
     if head and counter == held:
@@ -31,7 +36,7 @@ def refusal(document: Document, digest: str, head: Head | None) -> Refused | Non
 
 
 def _is_near(counter: tuple[int, ...], held: tuple[int, ...]) -> bool:
-    """Compare the leading numbers by versions, the last of several by sequence."""
+    """Check the jump limits; the last of several numbers is a sequence number."""
     caps = [JUMP_MAX] * len(counter)
     if len(counter) > 1:
         caps[-1] = SEQ_JUMP_MAX
@@ -40,26 +45,26 @@ def _is_near(counter: tuple[int, ...], held: tuple[int, ...]) -> bool:
     return all(new - max(old, 0) <= cap for new, old, cap in steps)
 
 
-def _said(counter: tuple[int, ...]) -> str:
+def _format_counter(counter: tuple[int, ...]) -> str:
     return ".".join(str(number) for number in counter)
 
 
 def _conflict(document: Document) -> Refused:
-    number = _said(document.counter)
+    number = _format_counter(document.counter)
     problem = (
-        f"{document.stream} {number} is held with another content; "
-        "the next number ends this"
+        f"{document.stream} {number} already exists with different content; "
+        "sign the next version to resolve this"
     )
     return Refused(reason="conflict", problem=problem)
 
 
 def _rolled_back(document: Document, head: Head) -> Refused:
-    held, number = _said(head.counter), _said(document.counter)
+    held, number = _format_counter(head.counter), _format_counter(document.counter)
     problem = f"cannot accept {document.stream} {number}: already at {held}"
     return Refused(reason="rolled-back", problem=problem)
 
 
 def _jump(document: Document, held: tuple[int, ...]) -> Refused:
-    number = _said(document.counter)
-    problem = f"cannot accept {document.stream} {number}: too far from {_said(held)}"
+    number, current = _format_counter(document.counter), _format_counter(held)
+    problem = f"cannot accept {document.stream} {number}: too far from {current}"
     return Refused(reason="counter-jump", problem=problem)
