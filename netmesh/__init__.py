@@ -1,1 +1,1 @@
-"""Who is there: how devices and hubs find each other on a network."""
+"""The site mesh: membership, failure detection, gossip and mDNS discovery."""

@@ -1,9 +1,9 @@
-"""Which of a machine's addresses others are likely to reach, the likeliest first.
+"""Ranks a machine's IP addresses by how likely other machines can reach them.
 
-A machine with Docker, libvirt or a VPN has many addresses, and most lead to itself.
-What an interface is called says little: Docker alone has two ways to name one. What the
-kernel knows of it does: the way out leads through a network that has others in it, and
-a bridge whose every port belongs to a container or guest leads nowhere else.
+A machine with Docker, libvirt or a VPN has many addresses, most of them local.
+Interface names are unreliable: Docker alone has two naming schemes. The kernel's data
+is reliable: the default route leads to a shared network, and a bridge whose ports all
+belong to containers or guests leads nowhere else.
 """
 
 import ipaddress
@@ -14,14 +14,14 @@ from msgspec import Struct
 
 IPV6 = 6
 GUESTS = frozenset({"veth", "tun"})
-"""Kinds of ports that lead to containers and to virtual machines."""
+"""Kinds of bridge ports that lead to containers and virtual machines."""
 TUNNELS = frozenset({"wireguard", "ipip", "sit", "gre", "vti", "xfrm"})
 
 
 class Reach(IntEnum):
-    """Who is behind an interface, the most useful first."""
+    """What an interface connects to, the most useful first."""
 
-    GATEWAY = 0  # a network with a way out
+    GATEWAY = 0  # a network with a default route
     LAN = 1
     TUNNEL = 2  # a VPN or a modem
     GUEST = 3  # containers and guests of this machine
@@ -32,7 +32,7 @@ class Interface(Struct, frozen=True, kw_only=True):
 
     index: int
     kind: str = ""
-    """``bridge``, ``veth``, ``wireguard`` …; "" for a real card."""
+    """``bridge``, ``veth``, ``wireguard`` …; "" for a physical interface."""
     master: int = 0
     """The index of the bridge it is a port of, 0 for none."""
     is_up: bool = True
@@ -41,16 +41,16 @@ class Interface(Struct, frozen=True, kw_only=True):
 
 
 class Owned(Struct, frozen=True, kw_only=True):
-    """An address of this machine."""
+    """An IP address on one of this machine's interfaces."""
 
     address: str
     interface: int
     is_passing: bool = False
-    """Whether it will be gone tomorrow, or is the second of its network."""
+    """Whether it is temporary, deprecated, or a second address in its network."""
 
 
 class Machine(Struct, frozen=True, kw_only=True):
-    """What the kernel says of this machine's networks."""
+    """This machine's interfaces, addresses and default routes."""
 
     interfaces: tuple[Interface, ...] = ()
     addresses: tuple[Owned, ...] = ()
@@ -58,56 +58,58 @@ class Machine(Struct, frozen=True, kw_only=True):
     """Indices of interfaces with a default route."""
 
 
-def reachable(machine: Machine) -> tuple[str, ...]:
-    """Return the addresses that others may reach, the likeliest first.
+def reachable(state: Machine) -> tuple[str, ...]:
+    """Return the addresses that other machines may reach, the likeliest first.
 
-    IPv4 comes first where both lead there: a device of the first release has no other.
+    IPv4 ranks above IPv6, because devices of the first release support only IPv4.
     """
-    interfaces = {each.index: each for each in machine.interfaces if each.is_up}
-    found: dict[str, tuple[object, ...]] = {}
-    for owned in machine.addresses:
-        interface = interfaces.get(owned.interface)
-        if interface is None or not is_usable(owned.address):
+    interfaces = {each.index: each for each in state.interfaces if each.is_up}
+    ranks: dict[str, tuple[object, ...]] = {}
+    for assigned in state.addresses:
+        interface = interfaces.get(assigned.interface)
+        if interface is None or not is_usable(assigned.address):
             continue
-        reach = _reach(interface, machine.interfaces, machine.gateways)
-        family = ipaddress.ip_address(owned.address).version
-        found[owned.address] = (
-            *(reach, not interface.has_carrier, family, owned.is_passing),
-            *(interface.index, owned.address),
+        role = _role(interface, state.interfaces, state.gateways)
+        family = ipaddress.ip_address(assigned.address).version
+        ranks[assigned.address] = (
+            *(role, not interface.has_carrier, family, assigned.is_passing),
+            *(interface.index, assigned.address),
         )
-    return tuple(sorted(found, key=lambda address: found[address]))
+    return tuple(sorted(ranks, key=lambda address: ranks[address]))
 
 
-def outward(machine: Machine) -> tuple[str, ...]:
-    """Return `reachable` without what leads to this machine's own guests.
+def outward(state: Machine) -> tuple[str, ...]:
+    """Return `ranked_addresses` without those of container and guest networks.
 
-    All of it where nothing else is left: the guests may be who matters.
+    If that leaves none, all are returned, since the guests may be the intended peers.
     """
     guests = {
         each.index
-        for each in machine.interfaces
-        if _reach(each, machine.interfaces, machine.gateways) is Reach.GUEST
+        for each in state.interfaces
+        if _role(each, state.interfaces, state.gateways) is Reach.GUEST
     }
-    inside = {each.address for each in machine.addresses if each.interface in guests}
-    every = reachable(machine)
-    return tuple(each for each in every if each not in inside) or every
+    inside = {each.address for each in state.addresses if each.interface in guests}
+    ranked = reachable(state)
+    return tuple(each for each in ranked if each not in inside) or ranked
 
 
-def beside(machine: Machine, address: str) -> str:
-    """Return the best address of the interface that has this one, or itself.
+def beside(state: Machine, address: str) -> str:
+    """Return the best address of the interface that has ``address``, or that one.
 
-    A loopback has none that others reach: then it is the best of the machine.
+    For a loopback address, this is the machine's best address.
     """
-    here = {each.interface for each in machine.addresses if each.address == address}
-    others = {each.address for each in machine.addresses if each.interface in here}
-    found = [each for each in reachable(machine) if each in others]
-    if not found and not is_usable(address):
-        found = list(outward(machine))
-    return found[0] if found else address
+    interfaces = {each.interface for each in state.addresses if each.address == address}
+    siblings = {
+        each.address for each in state.addresses if each.interface in interfaces
+    }
+    candidates = [each for each in reachable(state) if each in siblings]
+    if not candidates and not is_usable(address):
+        candidates = list(outward(state))
+    return candidates[0] if candidates else address
 
 
 def is_usable(address: str) -> bool:
-    """Whether another machine could reach it: no loopback, groups or scopes."""
+    """Return whether other machines can use it: not loopback, multicast or scoped."""
     try:
         ip = ipaddress.ip_address(address)
     except ValueError:
@@ -116,13 +118,13 @@ def is_usable(address: str) -> bool:
     return not special and not (ip.version == IPV6 and ip.is_link_local)
 
 
-def _reach(
-    interface: Interface, every: Iterable[Interface], gateways: Collection[int]
+def _role(
+    interface: Interface, interfaces: Iterable[Interface], gateways: Collection[int]
 ) -> Reach:
     if interface.is_point_to_point or interface.kind in TUNNELS:
         return Reach.TUNNEL
     if interface.index in gateways:
         return Reach.GATEWAY
-    ports = {each.kind for each in every if each.master == interface.index}
+    ports = {each.kind for each in interfaces if each.master == interface.index}
     is_inside = interface.kind == "bridge" and ports <= GUESTS
     return Reach.GUEST if is_inside or interface.kind == "dummy" else Reach.LAN

@@ -1,8 +1,8 @@
-"""How datagrams are sealed and rumours signed: for real, and in clear for simulations.
+"""Encrypts mesh datagrams and signs gossip; includes a fake for simulations.
 
-Each pair of devices has one key (X25519, libsodium's box); the header of a datagram is
-its nonce and is authenticated with it. Keys come from the roster: whoever is not in
-there can neither seal for us nor read us.
+Each pair of devices shares one key (X25519, libsodium's box). A datagram's header is
+its nonce, and is thereby authenticated. Keys come from the roster, so a device outside
+it can neither send nor read mesh traffic.
 """
 
 import hashlib
@@ -14,56 +14,58 @@ from edge.sealing import PairKey, Signer
 from netmesh.view import Roster
 from netmesh.wire import HEADER_BYTES, SEAL_BYTES
 
-NONCE_PADDING = b"\0" * 4  # header without its version, 20 bytes, to libsodium's 24
+NONCE_PADDING = b"\0" * 4  # pads the 20 header bytes after the version to 24
 
 
 class Cipher(Protocol):
-    """Whatever keeps datagrams and rumours authentic."""
+    """Encrypts and authenticates datagrams, and signs gossip entries."""
 
     def set_roster(self, roster: Roster) -> None:
-        """Take the keys of these devices and of no others."""
+        """Use the keys of exactly these devices."""
 
     def seal(self, device: str, header: bytes, plain: bytes) -> bytes:
-        """Return header and sealed content for a device of the roster."""
+        """Return the header plus the content, encrypted for a roster member."""
 
     def open(self, device: str, datagram: bytes) -> bytes | None:
-        """Return the content if this device sealed it for us."""
+        """Decrypt a datagram from this device; return None if it is not authentic."""
 
     def sign(self, message: bytes) -> bytes:
-        """Return our signature, 64 bytes."""
+        """Return this device's 64-byte signature."""
 
     def is_signed(self, device: str, message: bytes, signature: bytes) -> bool:
         """Return whether a device of the roster signed it."""
 
 
 class PairCipher:
-    """The real one."""
+    """The production cipher: a shared X25519 key per pair of devices."""
 
     def __init__(self, mesh: bytes, signer: Signer) -> None:
-        """Take the device's private X25519 mesh key and what signs for it."""
+        """Take the device's private X25519 mesh key and its signer."""
         self._mesh = mesh
         self._signer = signer
         self._keys: dict[str, tuple[str, PairKey]] = {}
         self._signers: Mapping[str, str] = {}
 
     def set_roster(self, roster: Roster) -> None:
-        """Make the pairwise keys; those that stay are kept."""
+        """Derive the pairwise keys, reusing those that did not change."""
         before, self._keys = self._keys, {}
-        self._signers = {each.device: each.sign for each in roster.members.values()}
-        for each in roster.members.values():
-            known = before.get(each.device)
-            if known is not None and known[0] == each.mesh:
-                self._keys[each.device] = known
-            elif sealing.can_seal(each.mesh):
-                pair = PairKey(self._mesh, each.mesh)
-                self._keys[each.device] = (each.mesh, pair)
+        self._signers = {
+            member.device: member.sign for member in roster.members.values()
+        }
+        for member in roster.members.values():
+            known = before.get(member.device)
+            if known is not None and known[0] == member.mesh:
+                self._keys[member.device] = known
+            elif sealing.can_seal(member.mesh):
+                pair = PairKey(self._mesh, member.mesh)
+                self._keys[member.device] = (member.mesh, pair)
 
     def seal(self, device: str, header: bytes, plain: bytes) -> bytes:
         """Return header and box; the header is part of the nonce."""
         return header + self._keys[device][1].seal(_nonce(header), plain)
 
     def open(self, device: str, datagram: bytes) -> bytes | None:
-        """Return the content, None for a forgery or a stranger."""
+        """Decrypt a datagram; return None for a forgery or an unknown sender."""
         known = self._keys.get(device)
         if known is None:
             return None
@@ -74,16 +76,16 @@ class PairCipher:
         return self._signer.sign(message)
 
     def is_signed(self, device: str, message: bytes, signature: bytes) -> bool:
-        """Return whether the signature holds under the key in the roster."""
+        """Return whether the signature is valid for the device's key in the roster."""
         public = self._signers.get(device, "")
         return sealing.is_signed(public, message, sealing.to_text(signature))
 
 
 class ClearCipher:
-    """Seals nothing, and takes as long as nothing: for whole fleets in one process.
+    """A fast cipher without encryption, for simulating whole fleets in one process.
 
-    Sizes are the real ones. A signature is a hash that names its device, so that what
-    nobody said is still refused.
+    Sizes match the real ones. A signature is a hash keyed by the device id, so forged
+    gossip is still rejected.
     """
 
     def __init__(self, device: str) -> None:
@@ -92,11 +94,11 @@ class ClearCipher:
         self._members: frozenset[str] = frozenset()
 
     def set_roster(self, roster: Roster) -> None:
-        """Know who belongs."""
+        """Remember the roster's members."""
         self._members = frozenset(roster.members)
 
     def seal(self, device: str, header: bytes, plain: bytes) -> bytes:  # noqa: ARG002
-        """Return header and content, as long as sealed ones."""
+        """Return header and content, padded to their encrypted length."""
         return header + b"\0" * SEAL_BYTES + plain
 
     def open(self, device: str, datagram: bytes) -> bytes | None:
@@ -110,7 +112,7 @@ class ClearCipher:
         return _clear_signature(self._device, message)
 
     def is_signed(self, device: str, message: bytes, signature: bytes) -> bool:
-        """Return whether that device said it."""
+        """Return whether the fake signature is that device's."""
         return signature == _clear_signature(device, message)
 
 

@@ -1,15 +1,14 @@
-"""When is silence a death? A sequential test over probes that nobody answered.
+"""The failure detector: a sequential test over unanswered probes (heartbeats).
 
-- A probe is unanswered once the time of an answer has passed: mean round trip and four
-  mean deviations, as TCP waits (RFC 6298).
-- How much an unanswered probe says depends on the network: with a share q of probes
-  lost, it is ``-ln q`` (Wald's sequential test; the phi detector counts likewise). On
-  a clean LAN a handful is enough, at 50 % loss it takes thirty. q is learned while the
-  device is known to be well, and never less than `LOSS_FLOOR`: networks turn bad
-  without notice.
-- A death needs `DEAD_AT`, and a time of silence that no pause of a busy device
-  explains; that is shorter when others find the device silent too, and longer when we
-  ourselves are late (Lifeguard: local health, suspicion timeouts).
+* A probe times out after the mean round trip plus four mean deviations, as in TCP (RFC
+  6298).
+* The weight of a missed probe depends on the network: at a loss rate q it is ``-ln q``
+  (Wald's sequential test; the phi detector is similar). On a clean LAN a handful is
+  enough, at 50 % loss it takes thirty. q is measured while the device is healthy, and
+  is at least `LOSS_FLOOR`, because networks degrade without warning.
+* Declaring a device dead needs a score of `DEAD_SCORE`, and a silence longer than a
+  busy device's pause. That time is shorter if others suspect the device too, and longer
+  if this device is running late (Lifeguard: local health, suspicion timeouts).
 """
 
 import math
@@ -21,40 +20,40 @@ Via = Literal["direct", "peer", "broker"]
 
 LOSS_FLOOR = 0.05
 LOSS_CEILING = 0.75
-LOSS_WEIGHT = 1 / 12  # of the newest outcome in the mean
+LOSS_WEIGHT = 1 / 12  # of the newest probe in the moving average
 TRIP_WEIGHT, SPREAD_WEIGHT = 1 / 8, 1 / 4  # RFC 6298
-FIRST_WAIT = 0.3  # seconds for an answer, before any was timed
+FIRST_WAIT = 0.3  # seconds, before any round trip was measured
 SHORTEST_WAIT, LONGEST_WAIT = 0.05, 2.0
 SUSPECT_AT = 6.0  # nats: 1 in 400
 DEAD_AT = 20.0  # nats: 1 in 500,000,000, while probes fail independently
 SHORTEST_SILENCE = 0.8
-"""Seconds without a sign of life that a busy small device can fall into by itself."""
+"""Seconds for which a busy small device may be unresponsive although it is healthy."""
 LONGEST_SILENCE = 1.2
-"""Seconds while nobody else says that it is silent."""
-CONFIRMATIONS = 2  # that bring the one down to the other
-TRIAL_FOR = 0.45  # seconds that we ourselves must have asked in vain
-SHORTEST_GAP = 0.06  # seconds between two rounds of questions
+"""Seconds of silence required while no other device confirms the suspicion."""
+CONFIRMATIONS = 2  # needed to reduce SILENCE_MAX to SILENCE_MIN
+TRIAL_FOR = 0.45  # seconds that this device must have probed without a reply
+SHORTEST_GAP = 0.06  # seconds between two rounds of probes
 NEEDED: dict[Via, int] = {"direct": 3, "peer": 3, "broker": 2}
-"""Unanswered probes on every path there is."""
+"""Unanswered probes required on each available path."""
 EXTRA_WAIT: dict[Via, float] = {"direct": 0.0, "peer": 0.0, "broker": 0.25}
 HOPS: dict[Via, int] = {"direct": 1, "peer": 2, "broker": 2}
 
 
 class Estimate(Struct):
-    """How long answers of one device take, and how many do not come."""
+    """The estimated round-trip time and packet loss of a link."""
 
     trip: float = 0.0
-    """Seconds, smoothed round trip; 0.0 before the first."""
+    """The smoothed round-trip time in seconds; 0.0 before the first sample."""
     spread: float = 0.0
     loss: float = LOSS_FLOOR
 
     def answered(self, seconds: float) -> None:
-        """Take an answer into account."""
+        """Record a probe that was answered in time."""
         self._count(0.0)
         self.timed(seconds)
 
     def timed(self, seconds: float) -> None:
-        """Take a round trip into account that says nothing of losses."""
+        """Record a round-trip time without changing the loss estimate."""
         if not self.trip:
             self.trip, self.spread = seconds, seconds / 2
             return
@@ -62,16 +61,16 @@ class Estimate(Struct):
         self.trip += TRIP_WEIGHT * (seconds - self.trip)
 
     def unanswered(self) -> None:
-        """Take a probe into account that was in vain."""
+        """Record a probe that timed out."""
         self._count(1.0)
 
     def wait(self, via: Via = "direct") -> float:
-        """Return for how many seconds an answer may take."""
+        """Return the probe timeout on a path, in seconds."""
         if not self.trip:
             return FIRST_WAIT + EXTRA_WAIT[via]
-        usual = self.trip + 4 * self.spread
-        longer = min(max(usual, SHORTEST_WAIT), LONGEST_WAIT) * HOPS[via]
-        return longer + EXTRA_WAIT[via]
+        base = self.trip + 4 * self.spread
+        scaled = min(max(base, SHORTEST_WAIT), LONGEST_WAIT) * HOPS[via]
+        return scaled + EXTRA_WAIT[via]
 
     def _count(self, lost: float) -> None:
         self.loss += LOSS_WEIGHT * (lost - self.loss)
@@ -79,33 +78,33 @@ class Estimate(Struct):
 
 
 class Trial(Struct, kw_only=True):
-    """One device under test; it ends with an answer, or with its death."""
+    """The probing of one unresponsive device, until it replies or is declared dead."""
 
     began_at: float
-    """When the silence began, as far as this trial knows."""
+    """When this check last saw the silence begin."""
     asked_since: float
-    """When we began to ask."""
+    """When probing began."""
     loss: float
-    """Share of probes that would be lost if the device were well."""
+    """The share of probes that would be lost if the device were healthy."""
     gap: float
     asked_at: float = -math.inf
-    """When the last round of questions left."""
+    """When the last round of probes was sent."""
     rounds: int = 0
     unanswered: dict[Via, int] = field(default_factory=dict)
     confirmed_by: set[str] = field(default_factory=set)
     is_suspect: bool = False
 
     def heard(self, now: float) -> None:
-        """Begin anew: it is there, though it does not answer us yet."""
+        """Start over: the device sent something, though it has not replied yet."""
         self.began_at = now
         self.unanswered.clear()
 
     def failed(self, via: Via) -> None:
-        """Count a probe whose answer is overdue."""
+        """Count a probe that timed out."""
         self.unanswered[via] = self.unanswered.get(via, 0) + 1
 
     def shift(self, seconds: float) -> None:
-        """Leave out a pause of our own."""
+        """Discount a pause of this device's own process."""
         self.began_at += seconds
         self.asked_since += seconds
 
@@ -120,46 +119,46 @@ class Trial(Struct, kw_only=True):
 
 
 def is_suspect(trial: Trial) -> bool:
-    """Return whether others should hear of it."""
+    """Return whether the device should be reported to others as suspect."""
     return trial.score >= SUSPECT_AT and trial.unanswered.get("direct", 0) > 1
 
 
 def is_dead(trial: Trial, silent_for: float, now: float, extra: float) -> bool:
-    """Return whether no path, no time and no loss explains the silence any more.
+    """Return whether the silence, probing time and score all show a failure.
 
-    ``extra`` are seconds on top: of a slow network, of our own bad health.
+    ``extra`` adds seconds for a slow network or poor local health.
     """
-    asked_for = now - trial.began_at
+    probed_for = now - trial.began_at
     return (
         silent_for >= silence(len(trial.confirmed_by)) + extra
-        and asked_for >= TRIAL_FOR + extra
+        and probed_for >= TRIAL_FOR + extra
         and trial.score >= DEAD_AT
     )
 
 
 def silence(confirmations: int) -> float:
-    """Return the seconds of silence that mean a death (Lifeguard, section IV-B)."""
+    """Return the seconds of silence before a device is dead (Lifeguard, IV-B)."""
     share = math.log(confirmations + 1) / math.log(CONFIRMATIONS + 1)
     span = LONGEST_SILENCE - SHORTEST_SILENCE
     return max(SHORTEST_SILENCE, LONGEST_SILENCE - span * share)
 
 
 def is_asked(trial: Trial, paths: frozenset[Via]) -> bool:
-    """Return whether every path there is was tried often enough."""
+    """Return whether enough probes went unanswered on every available path."""
     return all(trial.unanswered.get(via, 0) >= NEEDED[via] for via in paths)
 
 
 def describe(trial: Trial, silent_for: float) -> str:
-    """Return in words why a device is held to be dead or suspect."""
-    words: dict[Via, str] = {
+    """Describe why a device is considered dead or suspect."""
+    labels: dict[Via, str] = {
         "direct": "directly",
         "peer": "through neighbours",
         "broker": "through the broker",
     }
     tries = [
-        f"{trial.unanswered[via]} {word}"
-        for via, word in words.items()
+        f"{trial.unanswered[via]} {label}"
+        for via, label in labels.items()
         if trial.unanswered.get(via)
     ]
-    asked = ", ".join(tries) or "none yet"
-    return f"silent for {silent_for:.1f} s; probes in vain: {asked}"
+    summary = ", ".join(tries) or "none yet"
+    return f"silent for {silent_for:.1f} s; unanswered probes: {summary}"

@@ -1,7 +1,7 @@
-"""Looks for members that are missing: at every address, by the broker, by neighbours.
+"""Sends handshakes to missing members: directly, via the broker and via neighbours.
 
-One that works is enough. The longer a member is missing the less often it is greeted,
-and the more are missing the less often each, so traffic stays bounded.
+One working path is enough. Retries back off, and slow down further the more members are
+missing, so traffic stays bounded.
 """
 
 from collections.abc import Mapping
@@ -13,12 +13,12 @@ from netmesh.neighbour import BROKER, FIRST_PAUSE, Neighbour, Route
 from netmesh.post import Post, Sent
 from netmesh.wire import Hello
 
-GREET_PAUSE = 2.0  # seconds between greetings to one that is missing, at most
-GREET_SHARE = 0.3  # seconds more for each that is missing
+GREET_PAUSE = 2.0  # seconds between handshakes with a missing member
+GREET_SHARE = 0.3  # seconds per missing member, if that is longer
 
 
 class Greeting(Struct, kw_only=True):
-    """Who is greeted when; each neighbour carries its own next time."""
+    """Schedules handshakes; each `Neighbour` stores when its next one is due."""
 
     rng: Random
     post: Post
@@ -26,34 +26,34 @@ class Greeting(Struct, kw_only=True):
     """In the order of device ids."""
 
     def hurry(self, now: float) -> None:
-        """Greet everybody who is missing at once: there is a new way."""
-        for each in self.neighbours.values():
-            if not each.is_reached:
-                each.greet_at, each.pause = now, FIRST_PAUSE
+        """Retry all missing members at once, because a new path is available."""
+        for neighbour in self.neighbours.values():
+            if not neighbour.is_reached:
+                neighbour.greet_at, neighbour.pause = now, FIRST_PAUSE
 
     def greet(self, now: float, *, has_broker: bool) -> list[Sent]:
-        """Greet those whose time has come."""
+        """Send the handshakes that are due."""
         missing = [n for n in self.neighbours.values() if not n.is_reached]
         longest = max(GREET_PAUSE, GREET_SHARE * len(missing))
         sent: list[Sent] = []
-        for each in missing:
-            if now < each.greet_at:
+        for neighbour in missing:
+            if now < neighbour.greet_at:
                 continue
-            each.greet_at = now + each.pause * self.rng.uniform(0.8, 1.2)
-            each.pause = min(2 * each.pause, longest)
-            sent += self._greet_one(each, has_broker=has_broker)
+            neighbour.greet_at = now + neighbour.pause * self.rng.uniform(0.8, 1.2)
+            neighbour.pause = min(2 * neighbour.pause, longest)
+            sent += self._send_hello(neighbour, has_broker=has_broker)
         return sent
 
-    def _greet_one(self, whom: Neighbour, *, has_broker: bool) -> list[Sent]:
+    def _send_hello(self, target: Neighbour, *, has_broker: bool) -> list[Sent]:
         sent: list[Sent] = []
-        for place in whom.tries:
-            route = Route(via="direct", address=place)
-            sent += self.post.send(whom, Hello(), route, 0)
+        for address in target.tries:
+            route = Route(via="direct", address=address)
+            sent += self.post.send(target, Hello(), route, 0)
         if has_broker:
-            sent += self.post.send(whom, Hello(), BROKER, 0)
+            sent += self.post.send(target, Hello(), BROKER, 0)
         helpers = [n for n in self.neighbours.values() if n.state == "alive"]
         if helpers:
             helper = self.rng.choice(helpers)
             route = Route(via="peer", device=helper.device)
-            sent += self.post.send(whom, Hello(), route, 0)
+            sent += self.post.send(target, Hello(), route, 0)
         return sent

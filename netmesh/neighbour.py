@@ -1,9 +1,8 @@
-"""One other device of the site, as the machine in `netmesh.membership` keeps it.
+"""The state that `netmesh.membership` keeps for each other device of the site.
 
-Its datagrams are numbered in a session: 8 random bytes, new with every start of a
-device. A datagram counts only if it is meant for our own session, belongs to the
-sender's newest one, and was not seen before. What is recorded on the wire is worth
-nothing later.
+Datagrams are numbered within a session, whose id is 8 random bytes chosen at each
+start. A datagram is accepted only if it is addressed to the receiver's session, belongs
+to the sender's newest one, and is not a duplicate. This prevents replay attacks.
 """
 
 import math
@@ -16,26 +15,26 @@ from netmesh import wire
 from netmesh.evidence import Estimate, Trial, Via
 from netmesh.view import NEVER, Address, Path, Peer, RosterEntry, State
 
-WINDOW = 64  # datagrams that may overtake each other (RFC 6479 calls it so)
-PAST_MAX = 256  # sessions of a device that are over; none may come back
+WINDOW = 64  # datagrams that may arrive out of order (RFC 6479)
+PAST_MAX = 256  # ended sessions remembered per device, to reject them
 RATE = Rate(burst=300.0, per_second=150.0)
-"""Datagrams of one device."""
+"""Datagrams accepted per device."""
 
 
 class Session(Struct):
-    """What we know of the other end's numbering."""
+    """A peer's current session and its replay protection state."""
 
     theirs: bytes = b""
-    """Their session, b"" before the first contact."""
+    """The peer's session id; b"" before the first contact."""
     highest: int = -1
     seen: int = 0
-    """A bit for each of the last `WINDOW` counters, the highest in bit 0."""
+    """One bit for each of the last `REPLAY_WINDOW` counters, the highest in bit 0."""
     past: list[bytes] = field(default_factory=list)
     bucket: Bucket = field(default_factory=lambda: Bucket(RATE))
-    """What the device may still send: no more than it should."""
+    """Limits the rate of the peer's datagrams."""
 
     def is_fresh(self, session: bytes, count: int) -> bool:
-        """Return whether a datagram meant for us was not seen before; note it."""
+        """Record a datagram's counter; return False if it is a replay."""
         if session != self.theirs:
             if session in self.past:
                 return False
@@ -60,15 +59,15 @@ class Session(Struct):
         return True
 
 
-PLACES_MAX = 6  # addresses it had, by its own or the hub's word
-HINTS_MAX = 4  # addresses that anybody may have said: they displace none of those
-STALE_AFTER = 3.0  # seconds without a direct answer until another path is preferred
-FIRST_PAUSE = 0.2  # seconds between greetings, doubled each time
+PLACES_MAX = 6  # from the device itself or from the hub
+HINTS_MAX = 4  # unverified; they never displace known ones
+STALE_AFTER = 3.0  # seconds without a direct reply until another path is preferred
+FIRST_PAUSE = 0.2  # seconds; doubled after each attempt
 REACHED = frozenset({"alive", "suspect"})
 
 
 class Route(msgspec.Struct, frozen=True, kw_only=True):
-    """A way to a device: its address, a neighbour that passes on, or the broker."""
+    """A path to a device: direct, through a neighbour, or through the broker."""
 
     via: Via
     address: Address | None = None
@@ -79,7 +78,7 @@ BROKER = Route(via="broker")
 
 
 class Neighbour(Struct, kw_only=True):
-    """What is known of one device, and what is being found out."""
+    """The state, addresses and probe statistics of one other device."""
 
     entry: RosterEntry
     session: Session = field(default_factory=Session)
@@ -87,7 +86,7 @@ class Neighbour(Struct, kw_only=True):
     trial: Trial | None = None
     state: State = "unknown"
     since: float = NEVER
-    reason: str = "not heard since we started"
+    reason: str = "not seen since startup"
     heard_at: float = NEVER
     answered_at: float = NEVER
     answered_directly_at: float = NEVER
@@ -98,7 +97,7 @@ class Neighbour(Struct, kw_only=True):
     places: list[Address] = field(default_factory=list)
     hints: list[Address] = field(default_factory=list)
     other: Route | None = None
-    """The way of the last answer that did not come directly."""
+    """The route of the last reply that did not come directly."""
     flags: int = 0
     incarnation: int = 0
     greet_at: float = 0.0
@@ -108,7 +107,7 @@ class Neighbour(Struct, kw_only=True):
     differs_since: float = math.inf
     compare_at: float = NEVER
     _direct: Route | None = None
-    """The straight way that was asked for last."""
+    """The cached direct route."""
 
     @property
     def device(self) -> str:
@@ -117,32 +116,31 @@ class Neighbour(Struct, kw_only=True):
 
     @property
     def hint(self) -> bytes:
-        """Return what stands for it in datagrams."""
+        """Return the hash of its device id that identifies it in datagrams."""
         return wire.hint(self.entry.device)
 
     @property
     def is_met(self) -> bool:
-        """Return whether we have a session with it."""
         return bool(self.session.theirs)
 
     @property
     def is_reached(self) -> bool:
-        """Return whether it is there, as far as we know."""
+        """Return whether it is alive or only suspect."""
         return self.state in REACHED
 
     def is_heard_at(self, address: Address) -> bool:
-        """Return whether it is there, and what we hear comes from this address."""
+        """Return whether it is alive and sends directly from this address."""
         is_direct = self.path == "direct" and self.address == address
         return is_direct and self.state == "alive"
 
     @property
     def has_hub(self) -> bool:
-        """Return whether its own link to the hub is up, by its word."""
+        """Return whether it reports that it is connected to the hub."""
         return bool(self.flags & wire.HAS_HUB)
 
     @property
     def direct(self) -> Route | None:
-        """Return the straight way, None without any address."""
+        """Return the direct route, or None if no address is known."""
         address = self.address or next(iter(self.places or self.hints), None)
         if address is None:
             return None
@@ -152,26 +150,26 @@ class Neighbour(Struct, kw_only=True):
 
     @property
     def tries(self) -> tuple[Address, ...]:
-        """Return every address worth a greeting, the likeliest first."""
-        now = [self.address] if self.address else []
-        return tuple(dict.fromkeys([*now, *self.places, *self.hints]))
+        """Return all addresses to try for a handshake, the likeliest first."""
+        current = [self.address] if self.address else []
+        return tuple(dict.fromkeys([*current, *self.places, *self.hints]))
 
     def route(self, now: float) -> Route | None:
-        """Return the way that works, as far as we know."""
+        """Return the route that is most likely to work."""
         is_stale = now - self.answered_directly_at > STALE_AFTER
         if self.other is not None and is_stale:
             return self.other
         return self.direct or self.other
 
     def add_place(self, address: Address) -> None:
-        """Remember an address that is worth trying, the newest first."""
+        """Remember an address from a trusted source, the newest first."""
         if address in self.places:
             self.places.remove(address)
         self.places.insert(0, address)
         del self.places[PLACES_MAX:]
 
     def add_hint(self, address: Address) -> bool:
-        """Remember what anybody may have said; return whether it is news."""
+        """Remember an unverified address; return whether it is new."""
         if address in self.tries:
             return False
         self.hints.insert(0, address)
@@ -179,20 +177,20 @@ class Neighbour(Struct, kw_only=True):
         return True
 
     def move(self, address: Address) -> None:
-        """Take the address it sends from; keep the one before as a place to try."""
+        """Set the address it sends from; earlier ones remain known addresses."""
         if address != self.address:
             self.address = address
             self.add_place(address)
 
     def become(self, state: State, reason: str, now: float) -> bool:
-        """Change state; return whether that is news."""
+        """Set the state; return whether it changed."""
         if self.state == state:
             return False
         self.state, self.since, self.reason = state, now, reason
         return True
 
     def answer(self, route: Route, now: float) -> None:
-        """Note an answer and the way it took."""
+        """Record a reply to a probe, and the route that it took."""
         self.answered_at = now
         if route.via == "direct":
             self.answered_directly_at = now
@@ -201,7 +199,7 @@ class Neighbour(Struct, kw_only=True):
             self.other = route
 
     def shown(self, beat: bytes) -> Peer:
-        """Return it for whoever decides."""
+        """Return an immutable snapshot for the mesh view."""
         return Peer(
             device=self.device,
             name=self.entry.name,

@@ -1,8 +1,9 @@
-"""Asks the kernel for this machine's interfaces, addresses and ways out, by rtnetlink.
+"""Reads this machine's interfaces, addresses and default routes through rtnetlink.
 
-Names of interfaces, which libraries return, do not tell a LAN from Docker's networks;
-their kinds and ports do. ``/sys`` knows them as well, but shows another machine's where
-a program was started in a network namespace. Layouts: rtnetlink(7), linux/if_link.h.
+Interface names, which libraries return, do not distinguish a LAN from Docker's
+networks; interface kinds and bridge ports do. ``/sys`` has them too, but shows the
+wrong namespace for a program started in a network namespace. Layouts: rtnetlink(7),
+linux/if_link.h.
 """
 
 import ipaddress
@@ -12,7 +13,7 @@ from collections.abc import Iterator
 
 from netmesh.addresses import Interface, Machine, Owned
 
-GET_LINK, GET_ADDRESS, GET_ROUTE = 18, 22, 26  # RTM_GETLINK, …
+GET_LINK, GET_ADDRESS, GET_ROUTE = 18, 22, 26
 DUMP = 0x301  # NLM_F_REQUEST | NLM_F_DUMP
 ERROR, DONE = 2, 3
 HEADER, ATTRIBUTE = struct.Struct("=IHHII"), struct.Struct("=HH")
@@ -21,21 +22,21 @@ LINK, ADDRESS, ROUTE = (
     struct.Struct("=BBBBI"),  # family, prefix, flags, scope, index
     struct.Struct("=BBBBBBBBI"),  # family, destination's bits, …, type, flags
 )
-BUFFER = 64 * 1024  # the kernel answers in pieces of 32 KiB at most
-WITHIN = 5.0  # seconds; it answers at once
+BUFFER = 64 * 1024  # the kernel replies in chunks of at most 32 KiB
+WITHIN = 5.0  # seconds; the kernel replies at once
 NUMBER = struct.Struct("=I")
 
-UP, POINT_TO_POINT, RUNNING = 0x1, 0x10, 0x40  # IFF_…
-MASTER, LINK_INFO, KIND = 10, 18, 1  # IFLA_MASTER, IFLA_LINKINFO, IFLA_INFO_KIND
-PEER, LOCAL = 1, 2  # IFA_ADDRESS, IFA_LOCAL
-SECOND, DEPRECATED, UNREADY = 0x01, 0x20, 0x48  # IFA_F_…; tentative or a duplicate
-OUT, UNICAST = 4, 1  # RTA_OIF, RTN_UNICAST
-NESTED = 0x3FFF  # the bits of an attribute's type that are its number
+UP, POINT_TO_POINT, RUNNING = 0x1, 0x10, 0x40
+MASTER, LINK_INFO, KIND = 10, 18, 1
+PEER, LOCAL = 1, 2
+SECOND, DEPRECATED, UNREADY = 0x01, 0x20, 0x48  # tentative, or a duplicate
+OUT, UNICAST = 4, 1
+NESTED = 0x3FFF
 FAMILIES = (socket.AF_INET, socket.AF_INET6)
 
 
 def machine() -> Machine:
-    """Return what the kernel says now; nothing of it where it does not answer."""
+    """Return the current network state, or an empty one if netlink fails."""
     try:
         return Machine(
             interfaces=tuple(_interfaces()),
@@ -49,12 +50,12 @@ def machine() -> Machine:
 def _interfaces() -> Iterator[Interface]:
     for message in _dump(GET_LINK):
         _, _, index, flags, _ = LINK.unpack_from(message)
-        found = dict(_attributes(message[LINK.size :]))
-        info = dict(_attributes(found.get(LINK_INFO, b"")))
+        attributes = dict(_attributes(message[LINK.size :]))
+        info = dict(_attributes(attributes.get(LINK_INFO, b"")))
         yield Interface(
             index=index,
             kind=info.get(KIND, b"").rstrip(b"\0").decode("ascii", "replace"),
-            master=_number(found.get(MASTER)),
+            master=_number(attributes.get(MASTER)),
             is_up=bool(flags & UP),
             has_carrier=bool(flags & RUNNING),
             is_point_to_point=bool(flags & POINT_TO_POINT),
@@ -64,8 +65,8 @@ def _interfaces() -> Iterator[Interface]:
 def _addresses() -> Iterator[Owned]:
     for message in _dump(GET_ADDRESS):
         family, _, flags, _, index = ADDRESS.unpack_from(message)
-        found = dict(_attributes(message[ADDRESS.size :]))
-        packed = found.get(LOCAL) or found.get(PEER)
+        attributes = dict(_attributes(message[ADDRESS.size :]))
+        packed = attributes.get(LOCAL) or attributes.get(PEER)
         if packed and family in FAMILIES and not flags & UNREADY:
             yield Owned(
                 address=str(ipaddress.ip_address(packed)),
@@ -78,26 +79,28 @@ def _gateways() -> Iterator[int]:
     for message in _dump(GET_ROUTE):
         family, bits, *_, kind, _ = ROUTE.unpack_from(message)
         if family in FAMILIES and not bits and kind == UNICAST:
-            found = dict(_attributes(message[ROUTE.size :]))
-            yield _number(found.get(OUT))
+            attributes = dict(_attributes(message[ROUTE.size :]))
+            yield _number(attributes.get(OUT))
 
 
-def _dump(what: int) -> Iterator[bytes]:
-    """Yield the body of each message in the kernel's answer."""
-    ask = HEADER.pack(HEADER.size + LINK.size, what, DUMP, 1, 0) + bytes(LINK.size)
+def _dump(message_type: int) -> Iterator[bytes]:
+    """Yield the body of each message in the kernel's reply."""
+    request = HEADER.pack(HEADER.size + LINK.size, message_type, DUMP, 1, 0) + bytes(
+        LINK.size
+    )
     with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, 0) as kernel:
         kernel.settimeout(WITHIN)
-        kernel.send(ask)
+        kernel.send(request)
         while True:
-            answer = kernel.recv(BUFFER)
-            while answer:
-                length, kind, *_ = HEADER.unpack_from(answer)
+            reply = kernel.recv(BUFFER)
+            while reply:
+                length, kind, *_ = HEADER.unpack_from(reply)
                 if kind == DONE:
                     return
                 if kind == ERROR:
-                    raise OSError("the kernel refuses to say")
-                yield answer[HEADER.size : length]
-                answer = answer[_aligned(length) :]
+                    raise OSError("the kernel rejected the netlink request")
+                yield reply[HEADER.size : length]
+                reply = reply[_aligned(length) :]
 
 
 def _attributes(content: bytes) -> Iterator[tuple[int, bytes]]:

@@ -1,7 +1,7 @@
-"""Writes and reads datagrams: sessions, seals, routes, and the gossip that rides along.
+"""The mesh transport: sessions, encryption, routing and piggybacked gossip.
 
-Nothing here decides. What is read here is authentic, fresh and well-formed; everything
-else costs one look at a table, or one seal that does not open.
+It makes no membership decisions. Every datagram that it returns is authentic, fresh and
+well-formed; rejecting any other costs one table lookup or one failed decryption.
 """
 
 from collections import Counter
@@ -18,22 +18,22 @@ from netmesh.neighbour import Neighbour, Route
 from netmesh.view import Address
 from netmesh.wire import Body, Carry, Gossip, Header, Hello, News, Plain
 
-GREETS_BACK_EVERY = 0.2  # seconds: answers to what is meant for no session of ours
-GOSSIP_ROOM = 420  # bytes of news beside a message
-NEWS_ROOM = 900  # bytes of news in a datagram of its own: fits into another one
+GREETS_BACK_EVERY = 0.2  # seconds between replies to a wrong session id
+GOSSIP_ROOM = 420  # gossip added to another message
+NEWS_ROOM = 900  # small enough for the datagram to be forwarded
 
 
 class Send(msgspec.Struct, frozen=True, kw_only=True):
-    """Send a datagram to an address."""
+    """Effect: send a datagram to an address."""
 
     datagram: bytes
     address: Address
     is_answered: bool = False
-    """Whether the device answers there, so that the kernel need not ask (ARP)."""
+    """Whether the device replies from there, so the kernel can skip ARP probes."""
 
 
 class SendByBroker(msgspec.Struct, frozen=True, kw_only=True):
-    """Leave a datagram at the broker for a device."""
+    """Effect: send a datagram to a device through the MQTT broker."""
 
     datagram: bytes
     device: str
@@ -43,18 +43,18 @@ Sent = Send | SendByBroker
 
 
 class Letter(msgspec.Struct, frozen=True, kw_only=True):
-    """A datagram that counts: who sent what, and by which way."""
+    """An accepted datagram: its sender, its payload and the route that it took."""
 
     sender: Neighbour
     plain: Plain
     route: Route
     is_first: bool
-    """The first in this session of the sender."""
+    """Whether it is the first datagram of the sender's session."""
 
 
 @dataclass(slots=True, kw_only=True)
 class Post:
-    """Our end of all sessions."""
+    """This device's end of the sessions with all neighbours."""
 
     me: str
     rng: Random
@@ -67,10 +67,10 @@ class Post:
     count: int = 0
     by_hint: dict[bytes, Neighbour] = field(default_factory=dict)
     refused: Counter[str] = field(default_factory=Counter)
-    """Datagrams that changed nothing, by why."""
+    """Counts of rejected datagrams, by reason."""
 
     def __post_init__(self) -> None:
-        """Begin a session."""
+        """Start a new session."""
         self.session = self.rng.randbytes(wire.SESSION_BYTES)
 
     def send(
@@ -81,58 +81,62 @@ class Post:
         room: int = GOSSIP_ROOM,
         gossip: tuple[Gossip, ...] = (),
     ) -> list[Sent]:
-        """Return what brings a message to a device, nothing where no way is known."""
+        """Return the effects that send a message; none if there is no route."""
         if route is None:
             return []
-        carrier = self.neighbours.get(route.device) if route.via == "peer" else None
-        if route.via == "peer" and (carrier is None or not carrier.is_met):
+        forwarder = self.neighbours.get(route.device) if route.via == "peer" else None
+        if route.via == "peer" and (forwarder is None or not forwarder.is_met):
             return []
         datagram = self._datagram(to, body, (*gossip, *self.rumours.take(room)))
-        if carrier is not None:
-            return self.send(carrier, Carry(to.hint, datagram), carrier.direct, 0)
+        if forwarder is not None:
+            return self.send(forwarder, Carry(to.hint, datagram), forwarder.direct, 0)
         if route.via == "broker":
             return [SendByBroker(datagram=datagram, device=to.device)]
         if not route.address:
             return []
-        is_answered = to.trial is None and to.is_heard_at(route.address)
-        return [Send(datagram=datagram, address=route.address, is_answered=is_answered)]
+        is_confirmed = to.trial is None and to.is_heard_at(route.address)
+        return [
+            Send(datagram=datagram, address=route.address, is_answered=is_confirmed)
+        ]
 
     def push(self, to: Neighbour, gossip: Iterable[Gossip], now: float) -> list[Sent]:
-        """Return what brings a device all of this, in as many datagrams as it takes."""
+        """Return the effects that send this gossip, in as many datagrams as needed."""
         sent: list[Sent] = []
         for batch in _batches(gossip):
             sent += self.send(to, News(), to.route(now), 0, batch)
         return sent
 
     def open(self, datagram: bytes, route: Route, now: float) -> Letter | list[Sent]:
-        """Return the letter, or what to answer to a datagram that does not count."""
+        """Return an accepted datagram, or the effects that reply to a rejected one."""
         header = wire.read_header(datagram)
         sender = self.by_hint.get(header.hint) if header else None
         if header is None or sender is None:
             return self._refuse("stranger")
-        plain = self._unseal(sender, datagram)
-        if plain is None:
+        payload = self._unseal(sender, datagram)
+        if payload is None:
             return self._refuse("forged")
-        if plain.session != self.session:
+        if payload.session != self.session:
             self.refused["other session"] += 1
-            return self._greet_back(sender, header.session, route, now)
+            return self._reply_hello(sender, header.session, route, now)
         is_first = sender.session.theirs != header.session
         if not sender.session.is_fresh(header.session, header.count):
             return self._refuse("replayed")
-        if not sender.session.bucket.take(now):  # last: replays cost the sender nothing
+        if not sender.session.bucket.take(
+            now
+        ):  # last, so replays cannot drain the bucket
             return self._refuse("flood")
-        return Letter(sender=sender, plain=plain, route=route, is_first=is_first)
+        return Letter(sender=sender, plain=payload, route=route, is_first=is_first)
 
     def _unseal(self, sender: Neighbour, datagram: bytes) -> Plain | None:
         content = self.cipher.open(sender.device, datagram)
         return None if content is None else wire.decode(content)
 
-    def _greet_back(
+    def _reply_hello(
         self, to: Neighbour, session: bytes, route: Route, now: float
     ) -> list[Sent]:
-        """Tell a device that does not know our session which one it is.
+        """Send this device's session id to a peer that used a wrong one.
 
-        It may be a recording, so nothing is noted but that we answered.
+        The datagram may be a replay, so only the time of this reply is recorded.
         """
         if now - to.greeted_back_at < GREETS_BACK_EVERY or session in to.session.past:
             return []
@@ -142,10 +146,10 @@ class Post:
             return [SendByBroker(datagram=datagram, device=to.device)]
         if route.via == "direct" and route.address:
             return [Send(datagram=datagram, address=route.address)]
-        carrier = self.neighbours.get(route.device)
-        if carrier is None or not carrier.is_met:
+        forwarder = self.neighbours.get(route.device)
+        if forwarder is None or not forwarder.is_met:
             return []
-        return self.send(carrier, Carry(to.hint, datagram), carrier.direct, 0)
+        return self.send(forwarder, Carry(to.hint, datagram), forwarder.direct, 0)
 
     def _datagram(
         self,
@@ -154,7 +158,7 @@ class Post:
         gossip: tuple[Gossip, ...],
         session: bytes | None = None,
     ) -> bytes:
-        plain = Plain(
+        payload = Plain(
             to.session.theirs if session is None else session,
             self.flags,
             self.incarnation,
@@ -166,23 +170,23 @@ class Post:
         if self.count == 2**32:
             self.session, self.count = self.rng.randbytes(wire.SESSION_BYTES), 0
         return self.cipher.seal(
-            to.device, wire.write_header(header), wire.encode(plain)
+            to.device, wire.write_header(header), wire.encode(payload)
         )
 
-    def _refuse(self, why: str) -> list[Sent]:
-        self.refused[why] += 1
+    def _refuse(self, reason: str) -> list[Sent]:
+        self.refused[reason] += 1
         return []
 
 
 def _batches(gossip: Iterable[Gossip]) -> Iterable[tuple[Gossip, ...]]:
     batch: list[Gossip] = []
     room = NEWS_ROOM
-    for each in gossip:
-        length = wire.size(each)
+    for item in gossip:
+        length = wire.size(item)
         if batch and length > room:
             yield tuple(batch)
             batch, room = [], NEWS_ROOM
-        batch.append(each)
+        batch.append(item)
         room -= length
     if batch:
         yield tuple(batch)

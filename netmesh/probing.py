@@ -1,11 +1,11 @@
-"""Asks every device in turn whether it is there, and puts the silent ones on trial.
+"""Probes members in turn (heartbeats), and probes unresponsive ones intensively.
 
-Every `PROBE_EVERY` seconds the next two are asked that were not just heard, in an order
-drawn anew each round: traffic does not depend on the size of the site (SWIM, section
-4.3). A site falls into step: a question wakes the next one to ask. Whoever does not
-answer in time is asked again and again, on every path there is: directly, at each of
-its addresses, through neighbours, through the broker. `netmesh.evidence` says when that
-was often enough.
+Every `PROBE_INTERVAL` seconds, the next two members that were not just seen are probed,
+in an order that is shuffled each round. So traffic does not depend on the size of the
+site (SWIM, section 4.3). Devices fall into step, because an incoming probe triggers the
+next outgoing one. A member that does not reply in time is probed repeatedly on every
+path: directly, at each of its addresses, through neighbours and through the broker.
+`netmesh.evidence` decides when it counts as dead.
 """
 
 from collections.abc import Mapping
@@ -21,32 +21,37 @@ from netmesh.view import NEVER
 from netmesh.wire import Ping
 
 PROBE_EVERY = 0.4
-"""Seconds between questions. A small processor pays for each time it wakes up, so one
-that is due soon is asked with the answer to somebody else's."""
-LED = 0.05  # seconds more after somebody else's question
-AT_ONCE = 2  # devices asked each time
+"""Seconds between probes.
+
+Each wake-up is costly on a small CPU, so a probe that is due soon is sent together with
+the reply to an incoming one.
+"""
+LED = 0.05  # seconds added after an incoming probe triggered ours
+AT_ONCE = 2
 ASKED_EVERY = 2.0
-"""Seconds after which a neighbour is asked though it was just heard: only answers show
-how long they take."""
-DIRECT_EVERY = 2.0  # seconds between tries of the straight way while another is used
-HELPERS = 2  # neighbours asked to pass a question on, each round
+"""Seconds after which a neighbour is probed even if it was just seen, because only
+replies measure the round-trip time."""
+DIRECT_EVERY = 2.0  # seconds, while an indirect route is in use
+HELPERS = 2  # neighbours asked to forward a probe, per round
 HELP_ROUNDS, PLACES_ROUNDS, BROKER_ROUNDS = 2, 3, 4
-"""Every second round through neighbours, every third to other addresses, and so on."""
-KEPT_FOR = 4.0  # seconds that a question waits for a late answer
+"""Every second round probes through neighbours, every third other addresses, etc."""
+KEPT_FOR = 4.0  # seconds for which a late reply is still accepted
 HEALTH_MAX = 8.0
-HEALTH_COST = 0.15  # seconds of silence more for each point of bad health
+HEALTH_COST = 0.15  # extra seconds of silence per point of bad local health
 BLIND_AFTER, BLIND_PROBES = 0.4, 3
-"""Seconds and questions in vain, without any answer: it is us who are cut off."""
+"""Seconds and probes without any reply, after which this device counts as isolated."""
 RESTART_FOR = 15.0
-"""Seconds of silence that a device has which said that its daemon starts again: what
-runs there goes on meanwhile. A slow board takes five."""
+"""Seconds of silence allowed to a device that announced a daemon restart, during which
+its containers keep running. A slow board takes five."""
 LOST_AFTER = 0.75
-"""Seconds without an answer, under trial, after which contact counts as lost: less than
-anybody needs to take us for dead."""
+"""Seconds without a reply, during a failure check, after which contact counts as lost.
+
+It is less than any peer needs to declare this device dead.
+"""
 
 
 class Question(Struct, kw_only=True):
-    """A ping that was sent."""
+    """A ping that is waiting for its reply."""
 
     device: str
     route: Route
@@ -55,7 +60,7 @@ class Question(Struct, kw_only=True):
 
 
 class Probing(Struct, kw_only=True):
-    """All questions that are open, and our own health (Lifeguard, section IV-A)."""
+    """Tracks outstanding probes and local health (Lifeguard, section IV-A)."""
 
     rng: Random
     post: Post
@@ -64,239 +69,243 @@ class Probing(Struct, kw_only=True):
     next_at: float
     has_broker: bool = False
     network: Estimate = field(default_factory=Estimate)
-    """Losses of all questions to devices that are well."""
+    """The loss rate over all probes to healthy devices."""
     health: float = 0.0
-    """0 is well; each point makes us more patient."""
+    """0 is healthy; each point lengthens the failure timeout."""
     questions: dict[int, Question] = field(default_factory=dict)
-    """Those whose answers may still come in time."""
+    """Probes that have not timed out yet."""
     overdue: dict[int, Question] = field(default_factory=dict)
-    """Those whose answers would be late by now, in about the order they were due."""
+    """Probes that have timed out, roughly in the order of their deadlines."""
     answered_at: float = NEVER
     _number: int = 0
-    _in_vain: int = 0
-    _vain_since: float = NEVER
+    _misses: int = 0
+    _missing_since: float = NEVER
     _queue: list[str] = field(default_factory=list)
 
     @property
     def deadline(self) -> float:
-        """Return when the next question, or an answer, is due; trials aside."""
+        """Return when the next probe or reply is due, apart from failure checks."""
         soonest = self.next_at
-        for question in self.questions.values():
-            soonest = min(soonest, question.due_at)
+        for probe in self.questions.values():
+            soonest = min(soonest, probe.due_at)
         return soonest
 
     def pause(self, seconds: float) -> None:
-        """Leave a pause of our own out of account: it was us who were silent."""
+        """Extend all deadlines by the length of a local pause."""
         self.health = min(HEALTH_MAX, self.health + 2)
-        for question in (*self.questions.values(), *self.overdue.values()):
-            question.due_at += seconds
-        for each in self.neighbours.values():
-            if each.trial is not None:
-                each.trial.shift(seconds)
+        for probe in (*self.questions.values(), *self.overdue.values()):
+            probe.due_at += seconds
+        for neighbour in self.neighbours.values():
+            if neighbour.trial is not None:
+                neighbour.trial.shift(seconds)
 
     def probe_next(self, now: float) -> list[Sent]:
-        """Ask the next device, when it is time."""
+        """Probe the next devices, if it is time."""
         if now < self.next_at:
             return []
         self.next_at = max(self.next_at + PROBE_EVERY, now + PROBE_EVERY / 2)
         sent: list[Sent] = []
         for neighbour in self._pick(now):
             sent += self.ask(neighbour, neighbour.route(now), now)
-            is_round_about = neighbour.route(now) is neighbour.other
-            if is_round_about and now - neighbour.asked_directly_at >= DIRECT_EVERY:
+            is_indirect = neighbour.route(now) is neighbour.other
+            if is_indirect and now - neighbour.asked_directly_at >= DIRECT_EVERY:
                 sent += self.ask(neighbour, neighbour.direct, now)
         return sent
 
     def join(self, now: float) -> list[Sent]:
-        """Ask the next device now if it is nearly time: we are awake anyway.
+        """Send the next probes now if they are nearly due, to save a wake-up.
 
-        If it is past that time, a tick comes next, which must see how late it is.
+        If they are overdue, leave them to the next tick, which must see how late it is.
         """
         if not self.next_at - PROBE_EVERY / 2 <= now < self.next_at:
             return []
         self.next_at = now
         sent = self.probe_next(now)
-        self.next_at += LED  # so that whoever woke us does so again
+        self.next_at += LED  # so that the same peer triggers the next probes too
         return sent
 
-    def ask(self, whom: Neighbour, route: Route | None, now: float) -> list[Sent]:
-        """Ask one device on one path."""
-        if route is None or not whom.is_met:
+    def ask(self, target: Neighbour, route: Route | None, now: float) -> list[Sent]:
+        """Send one probe to a device on one route."""
+        if route is None or not target.is_met:
             return []
         self._number = (self._number + 1) % 2**32
         digest = self.post.rumours.digest
-        ping = Ping(self._number, digest, is_suspect=whom.trial is not None)
-        sent = self.post.send(whom, ping, route)
+        ping = Ping(self._number, digest, is_suspect=target.trial is not None)
+        sent = self.post.send(target, ping, route)
         if sent:
-            due_at = now + whom.estimate.wait(route.via)
+            due_at = now + target.estimate.wait(route.via)
             self.questions[self._number] = Question(
-                device=whom.device, route=route, sent_at=now, due_at=due_at
+                device=target.device, route=route, sent_at=now, due_at=due_at
             )
         if route.via == "direct":
-            whom.asked_directly_at = now
+            target.asked_directly_at = now
         return sent
 
-    def answered(self, number: int, by: Neighbour, now: float) -> bool:
-        """Take an answer in; return whether we had asked."""
-        asked = self.questions if number in self.questions else self.overdue
-        question = asked.get(number)
-        if question is None or question.device != by.device:
+    def answered(self, number: int, sender: Neighbour, now: float) -> bool:
+        """Process a reply; return whether it matches an outstanding probe."""
+        probes = self.questions if number in self.questions else self.overdue
+        probe = probes.get(number)
+        if probe is None or probe.device != sender.device:
             return False
-        is_late = asked is self.overdue
-        del asked[number]
-        self.answered_at, self._in_vain = now, 0
+        is_late = probes is self.overdue
+        del probes[number]
+        self.answered_at, self._misses = now, 0
         self.health = max(0.0, self.health - 0.1)
-        self._learn(by, question, now, is_late=is_late)
-        by.answer(question.route, now)
-        by.trial = None
+        self._update_estimates(sender, probe, now, is_late=is_late)
+        sender.answer(probe.route, now)
+        sender.trial = None
         return True
 
-    def begin(self, whom: Neighbour, now: float) -> list[Sent]:
-        """Put a device on trial."""
-        if whom.trial is None and whom.is_reached and whom.is_met:
-            loss = max(whom.estimate.loss, self.network.loss)
-            wait = whom.estimate.wait()
+    def begin(self, target: Neighbour, now: float) -> list[Sent]:
+        """Start probing an unresponsive device intensively."""
+        if target.trial is None and target.is_reached and target.is_met:
+            loss = max(target.estimate.loss, self.network.loss)
+            wait = target.estimate.wait()
             gap = max(evidence.SHORTEST_GAP, wait / 4)
-            whom.trial = Trial(began_at=now, asked_since=now, loss=loss, gap=gap)
-            return self._ask_around(whom, whom.trial, now)
+            target.trial = Trial(began_at=now, asked_since=now, loss=loss, gap=gap)
+            return self._probe_round(target, target.trial, now)
         return []
 
     def go_on(self, now: float) -> list[Sent]:
-        """Note answers that are overdue, and ask those on trial again."""
+        """Record timed-out probes, and send the next round of each failure check."""
         self._forget(now)
         sent: list[Sent] = []
         due = [each for each in self.questions.items() if each[1].due_at <= now]
-        for number, question in due:
+        for number, probe in due:
             self.overdue[number] = self.questions.pop(number)
-            sent += self._miss(question, now)
-        for whom in self.neighbours.values():
-            trial = whom.trial
-            if trial is not None and now >= trial.asked_at + trial.gap:
-                sent += self._ask_around(whom, trial, now)
+            sent += self._record_miss(probe, now)
+        for target in self.neighbours.values():
+            check = target.trial
+            if check is not None and now >= check.asked_at + check.gap:
+                sent += self._probe_round(target, check, now)
         return sent
 
     def _forget(self, now: float) -> None:
-        """Wait no longer for answers that are very late."""
+        """Drop probes whose replies are too late to be accepted."""
         while self.overdue:
             number = next(iter(self.overdue))
             if now <= self.overdue[number].due_at + KEPT_FOR:
                 return
             del self.overdue[number]
 
-    def is_dead(self, whom: Neighbour, now: float) -> bool:
-        """Return whether a device on trial must be taken for dead."""
-        trial = whom.trial
-        if trial is None or self._is_excused(whom, now):
+    def is_dead(self, target: Neighbour, now: float) -> bool:
+        """Return whether a device under a failure check must be declared dead."""
+        check = target.trial
+        if check is None or self._is_restarting(target, now):
             return False
-        extra = 2 * whom.estimate.wait() + self.health * HEALTH_COST
-        silent_for = now - whom.heard_at
-        return evidence.is_dead(trial, silent_for, now, extra) and evidence.is_asked(
-            trial, self._paths(whom)
+        extra = 2 * target.estimate.wait() + self.health * HEALTH_COST
+        silent_for = now - target.heard_at
+        return evidence.is_dead(check, silent_for, now, extra) and evidence.is_asked(
+            check, self._paths(target)
         )
 
     @staticmethod
-    def _is_excused(whom: Neighbour, now: float) -> bool:
-        said = bool(whom.flags & wire.IS_RESTARTING)
-        return said and now - whom.heard_at < RESTART_FOR
+    def _is_restarting(target: Neighbour, now: float) -> bool:
+        announced = bool(target.flags & wire.IS_RESTARTING)
+        return announced and now - target.heard_at < RESTART_FOR
 
-    def _learn(
-        self, by: Neighbour, question: Question, now: float, *, is_late: bool
+    def _update_estimates(
+        self, sender: Neighbour, probe: Question, now: float, *, is_late: bool
     ) -> None:
-        if question.route.via != "direct":
+        if probe.route.via != "direct":
             return
-        seconds = now - question.sent_at
+        seconds = now - probe.sent_at
         if is_late:
-            by.estimate.timed(seconds)
+            sender.estimate.timed(seconds)
         else:
-            by.estimate.answered(seconds)
+            sender.estimate.answered(seconds)
             self.network.answered(seconds)
 
-    def _miss(self, question: Question, now: float) -> list[Sent]:
-        """Count a question nobody answered."""
-        whom = self.neighbours.get(question.device)
-        if whom is None or not whom.is_reached:
+    def _record_miss(self, probe: Question, now: float) -> list[Sent]:
+        """Record a probe that timed out."""
+        target = self.neighbours.get(probe.device)
+        if target is None or not target.is_reached:
             return []
-        if not self._in_vain:
-            self._vain_since = question.sent_at
-        self._in_vain += 1
-        self._notice_blindness(now)
+        if not self._misses:
+            self._missing_since = probe.sent_at
+        self._misses += 1
+        self._check_isolation(now)
         sent: list[Sent] = []
-        if whom.trial is None and question.sent_at >= whom.answered_at:
-            # The loss that counts is the one before this silence.
-            sent = self.begin(whom, now)
-        if whom.trial is not None:
-            whom.trial.failed(question.route.via)
-            asked_for = now - whom.trial.asked_since
-            is_lost = now - whom.answered_at >= LOST_AFTER
-            if is_lost and asked_for >= evidence.TRIAL_FOR:
-                whom.lost_at = now
-        if question.route.via == "direct":
-            whom.estimate.unanswered()
+        if target.trial is None and probe.sent_at >= target.answered_at:
+            # Start the check first, so that it uses the loss rate before this miss.
+            sent = self.begin(target, now)
+        if target.trial is not None:
+            target.trial.failed(probe.route.via)
+            probed_for = now - target.trial.asked_since
+            is_lost = now - target.answered_at >= LOST_AFTER
+            if is_lost and probed_for >= evidence.TRIAL_FOR:
+                target.lost_at = now
+        if probe.route.via == "direct":
+            target.estimate.unanswered()
             self.network.unanswered()
         return sent
 
-    def _notice_blindness(self, now: float) -> None:
-        is_blind = now - self._vain_since >= BLIND_AFTER
-        if is_blind and self._in_vain >= BLIND_PROBES:
-            for each in self.neighbours.values():
-                if each.is_reached and now - each.answered_at >= BLIND_AFTER:
-                    each.lost_at = now
+    def _check_isolation(self, now: float) -> None:
+        is_isolated = now - self._missing_since >= BLIND_AFTER
+        if is_isolated and self._misses >= BLIND_PROBES:
+            for neighbour in self.neighbours.values():
+                if neighbour.is_reached and now - neighbour.answered_at >= BLIND_AFTER:
+                    neighbour.lost_at = now
 
-    def _ask_around(self, whom: Neighbour, trial: Trial, now: float) -> list[Sent]:
-        """Ask once more, on the paths whose turn it is."""
-        number = trial.rounds
-        trial.rounds, trial.asked_at = number + 1, now
-        sent = self.ask(whom, whom.direct, now)
+    def _probe_round(self, target: Neighbour, check: Trial, now: float) -> list[Sent]:
+        """Send the next round of a failure check, on the paths that are due."""
+        number = check.rounds
+        check.rounds, check.asked_at = number + 1, now
+        sent = self.ask(target, target.direct, now)
         if number % HELP_ROUNDS == 0:
-            for helper in self._helpers(whom):
-                sent += self.ask(whom, Route(via="peer", device=helper), now)
+            for helper in self._helpers(target):
+                sent += self.ask(target, Route(via="peer", device=helper), now)
         if number % PLACES_ROUNDS == 1:
-            for place in whom.places[:3]:
-                if place != whom.address:
-                    sent += self.ask(whom, Route(via="direct", address=place), now)
+            for address in target.places[:3]:
+                if address != target.address:
+                    sent += self.ask(target, Route(via="direct", address=address), now)
         if self.has_broker and number % BROKER_ROUNDS == 0:
-            sent += self.ask(whom, BROKER, now)
+            sent += self.ask(target, BROKER, now)
         return sent
 
-    def _helpers(self, whom: Neighbour) -> list[str]:
-        able = self._able(whom)
-        return self.rng.sample(able, min(HELPERS, len(able)))
+    def _helpers(self, target: Neighbour) -> list[str]:
+        candidates = self._forwarders(target)
+        return self.rng.sample(candidates, min(HELPERS, len(candidates)))
 
-    def _able(self, whom: Neighbour) -> list[str]:
+    def _forwarders(self, target: Neighbour) -> list[str]:
         return [
             each.device
             for each in self.neighbours.values()
-            if each is not whom
+            if each is not target
             and each.state == "alive"
             and each.trial is None
             and each.other is None
         ]
 
-    def _paths(self, whom: Neighbour) -> frozenset[Via]:
-        paths: set[Via] = {"direct"} if whom.direct else set()
-        if self._able(whom):
+    def _paths(self, target: Neighbour) -> frozenset[Via]:
+        paths: set[Via] = {"direct"} if target.direct else set()
+        if self._forwarders(target):
             paths.add("peer")
         if self.has_broker:
             paths.add("broker")
         return frozenset(paths)
 
     def _pick(self, now: float) -> list[Neighbour]:
-        """Return the next in the round of those that were not heard just now."""
-        found: list[Neighbour] = []
+        """Return the next devices in the round that were not seen just now."""
+        picked: list[Neighbour] = []
         for _ in range(len(self.neighbours)):
             if not self._queue:
                 self._queue = list(self.neighbours)
                 self.rng.shuffle(self._queue)
-            each = self.neighbours.get(self._queue.pop())
-            if each is not None and each not in found and self._is_due(each, now):
-                found.append(each)
-            if len(found) == AT_ONCE:
+            neighbour = self.neighbours.get(self._queue.pop())
+            if (
+                neighbour is not None
+                and neighbour not in picked
+                and self._is_due(neighbour, now)
+            ):
+                picked.append(neighbour)
+            if len(picked) == AT_ONCE:
                 break
-        return found
+        return picked
 
     @staticmethod
-    def _is_due(whom: Neighbour, now: float) -> bool:
-        if not whom.is_reached or whom.trial is not None:
+    def _is_due(target: Neighbour, now: float) -> bool:
+        if not target.is_reached or target.trial is not None:
             return False
-        was_heard = now - whom.heard_at < PROBE_EVERY / 2
-        return not was_heard or now - whom.answered_at >= ASKED_EVERY
+        was_heard = now - target.heard_at < PROBE_EVERY / 2
+        return not was_heard or now - target.answered_at >= ASKED_EVERY

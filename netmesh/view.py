@@ -1,7 +1,7 @@
-"""What the mesh knows of a site at one moment: plain data for whoever decides.
+"""Immutable snapshots of the site mesh, for the failover logic.
 
-Times are seconds of a clock that never jumps and that counts sleep (CLOCK_BOOTTIME);
-`NEVER` stands for what did not happen yet.
+Times are in seconds of CLOCK_BOOTTIME, which never jumps and includes sleep. `NEVER` is
+the time of something that has not happened yet.
 """
 
 from collections.abc import Mapping
@@ -11,28 +11,28 @@ from typing import Literal
 from msgspec import Struct, field
 
 State = Literal["unknown", "alive", "suspect", "dead", "leaving"]
-"""``unknown``: of the roster, not heard since we started."""
+"""``unknown`` means in the roster, but not seen since this device started."""
 Path = Literal["direct", "peer", "broker", ""]
-"""How a peer was last reached; "" when it was not."""
+"""How a peer was last reached; "" if it never was."""
 Address = tuple[str, int]
 NEVER = float("-inf")
 
 
 class RosterEntry(Struct, frozen=True, kw_only=True):
-    """One member of a site: who it is, its keys, where it was last."""
+    """One member of a site: its id, name, keys and last known addresses."""
 
     device: str
     name: str
     mesh: str
-    """X25519 public key that datagrams are sealed with, base64url."""
+    """X25519 public key that datagrams are encrypted with, base64url."""
     sign: str
-    """Ed25519 public key that its rumours are signed with, base64url."""
+    """Ed25519 public key that its gossip is signed with, base64url."""
     addresses: tuple[Address, ...] = ()
-    """Where to try first; never proof."""
+    """Addresses to try first; only hints."""
 
 
 class Roster(Struct, frozen=True, kw_only=True):
-    """Who belongs to a site, ourselves included, by device id."""
+    """The members of a site, including this device, by device id."""
 
     site: str = ""
     members: Mapping[str, RosterEntry] = field(
@@ -49,34 +49,34 @@ class Peer(Struct, frozen=True, kw_only=True):
     since: float = NEVER
     """When the state began."""
     heard_at: float = NEVER
-    """When the newest datagram from it arrived, by whatever path."""
+    """When its newest datagram arrived, on any path."""
     answered_at: float = NEVER
-    """When it last answered us: contact both ways."""
+    """When it last replied to a probe, which proves two-way contact."""
     lost_at: float = NEVER
-    """When contact both ways was last missing for longer than a pause explains."""
+    """When two-way contact was last missing for longer than a pause explains."""
     path: Path = ""
     address: Address | None = None
     has_hub: bool = False
-    """Whether it says that its own link to the hub is up."""
+    """Whether it reports that it is connected to the hub."""
     reason: str = ""
-    """Why it is in that state, a few words for people."""
+    """A short message on why it is in that state."""
     round_trip: float = 0.0
-    """Seconds, smoothed; 0.0 before the first answer."""
+    """The smoothed round-trip time in seconds; 0.0 before the first reply."""
     beat: bytes = b""
-    """Its newest signed sign of life, to be relayed to the hub; b"" for none."""
+    """Its newest signed heartbeat, to be forwarded to the hub; b"" for none."""
 
 
 class View(Struct, frozen=True, kw_only=True):
-    """The site at one moment; ``peers`` are all of the roster but ourselves."""
+    """A snapshot of the site; ``peers`` is the roster without this device."""
 
     at: float
     peers: Mapping[str, Peer] = field(default_factory=lambda: MappingProxyType({}))
     rumours: Mapping[str, Mapping[str, bytes]] = field(
         default_factory=lambda: MappingProxyType({})
     )
-    """Device id → key → body: the newest each peer announced, signed by it."""
+    """Device id → key → body: each peer's newest signed gossip entries."""
 
     @property
     def reached(self) -> int:
-        """Return how many peers answer, suspects included."""
+        """Return how many peers are alive or only suspect."""
         return sum(each.state in {"alive", "suspect"} for each in self.peers.values())

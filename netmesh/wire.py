@@ -1,9 +1,9 @@
-"""Mesh datagrams: a header in clear, sealed MessagePack behind it, 1,200 bytes at most.
+"""The mesh wire format: a clear header and encrypted MessagePack, up to 1,200 bytes.
 
-The header says whose it is (a hint, proven by the seal), in which of its sessions, and
-the how manieth it is in there; it is the nonce of the seal, so no two datagrams share
-one. Inside stands the session of the receiver it is meant for: what was recorded before
-the receiver's last start opens no more. `docs/protocol.md` has the layout.
+The header has the sender's id hash (confirmed by decryption), its session id and a
+counter. It is also the nonce, so no two datagrams share one. The payload names the
+receiver's session, so datagrams recorded before the receiver's last start are rejected.
+`docs/protocol.md` has the layout.
 """
 
 import hashlib
@@ -18,10 +18,10 @@ DATAGRAM_MAX = 1200  # bytes: fits the smallest MTU of IPv6 with room to spare
 HINT_BYTES, SESSION_BYTES = 8, 8
 HEADER_BYTES = 1 + HINT_BYTES + SESSION_BYTES + 4
 SEAL_BYTES = 16  # Poly1305
-BODY_MAX = 600  # bytes of one message of whoever uses the mesh
-INNER_MAX = 1000  # bytes of a datagram that a peer passes on inside another one
-KEY_MAX = 160  # characters of a rumour's key
-RUMOUR_MAX = 128  # bytes of a rumour's body
+BODY_MAX = 600  # bytes of one application message
+INNER_MAX = 1000  # bytes of a datagram that is forwarded inside another
+KEY_MAX = 160  # characters of a gossip key
+RUMOUR_MAX = 128  # bytes
 LISTED_MAX = 60  # feeds in one `Compare`
 
 Hint = Annotated[bytes, Meta(min_length=HINT_BYTES, max_length=HINT_BYTES)]
@@ -31,7 +31,7 @@ Digest = Annotated[int, Meta(ge=0, lt=2**32)]
 
 
 class Rumour(msgspec.Struct, frozen=True, array_like=True, tag=1):
-    """What a device says of itself under a key, signed by it; b"" ends it."""
+    """A key and value that a device signs about itself; an empty body withdraws it."""
 
     about: Hint
     key: Annotated[str, Meta(max_length=KEY_MAX)]
@@ -41,7 +41,7 @@ class Rumour(msgspec.Struct, frozen=True, array_like=True, tag=1):
 
 
 class Suspicion(msgspec.Struct, frozen=True, array_like=True, tag=2):
-    """The sender finds a device silent; stale once that has a higher incarnation."""
+    """Gossip that a device is unresponsive; a higher incarnation refutes it."""
 
     about: Hint
     incarnation: Number
@@ -51,50 +51,50 @@ Gossip = Rumour | Suspicion
 
 
 class Hello(msgspec.Struct, frozen=True, array_like=True, tag=1):
-    """Here is my session; answer with yours. The only one that needs no session."""
+    """The handshake that exchanges session ids; the only message that needs none."""
 
 
 class Ping(msgspec.Struct, frozen=True, array_like=True, tag=2):
-    """Answer with `Ack`, the same way back; more than once if you are suspected."""
+    """A probe; answered by `Ack` on the same route, twice if ``is_suspect``."""
 
     number: Number
     digest: Digest
-    """Of all rumours the sender has."""
+    """The digest of all gossip entries that the sender has."""
     is_suspect: bool = False
 
 
 class Ack(msgspec.Struct, frozen=True, array_like=True, tag=3):
-    """The answer to a `Ping`: sealed from target to prober, whoever passes it on."""
+    """The reply to a `Ping`, encrypted end to end even if it is forwarded."""
 
     number: Number
     digest: Digest
 
 
 class Carry(msgspec.Struct, frozen=True, array_like=True, tag=4):
-    """Pass a datagram on to a third device, which finds it in a `Carried`."""
+    """Asks the receiver to forward a datagram to a third device, as `Forwarded`."""
 
     to: Hint
     datagram: Annotated[bytes, Meta(max_length=INNER_MAX)]
 
 
 class Carried(msgspec.Struct, frozen=True, array_like=True, tag=5):
-    """A datagram of a third device, passed on by the sender."""
+    """A third device's datagram, forwarded by the sender."""
 
     datagram: Annotated[bytes, Meta(max_length=INNER_MAX)]
 
 
 class Tell(msgspec.Struct, frozen=True, array_like=True, tag=6):
-    """A message for whoever uses the mesh."""
+    """An application message for the user of the mesh."""
 
     body: Annotated[bytes, Meta(max_length=BODY_MAX)]
 
 
 class News(msgspec.Struct, frozen=True, array_like=True, tag=7):
-    """Nothing but the gossip beside it."""
+    """An empty message, sent only for the gossip that accompanies it."""
 
 
 class Compare(msgspec.Struct, frozen=True, array_like=True, tag=8):
-    """What the sender has of each device; the answer is `News` where ours differs."""
+    """The sender's feed digests; the receiver replies with the entries that differ."""
 
     feeds: Annotated[tuple[tuple[Hint, Digest], ...], Meta(max_length=LISTED_MAX)]
 
@@ -103,10 +103,10 @@ Body = Hello | Ping | Ack | Carry | Carried | Tell | News | Compare
 
 
 class Plain(msgspec.Struct, frozen=True, array_like=True):
-    """What is sealed."""
+    """The encrypted part of a datagram."""
 
     session: Annotated[bytes, Meta(max_length=SESSION_BYTES)]
-    """The receiver's, b"" where the sender does not know it."""
+    """The receiver's session id; b"" if the sender does not know it."""
     flags: Annotated[int, Meta(ge=0, le=255)]
     incarnation: Number
     body: Body
@@ -114,7 +114,7 @@ class Plain(msgspec.Struct, frozen=True, array_like=True):
 
 
 class Header(msgspec.Struct, frozen=True):
-    """Who sends, in which session, the how manieth datagram."""
+    """The clear part of a datagram: sender's id hash, session id and counter."""
 
     hint: bytes
     session: bytes
@@ -122,26 +122,25 @@ class Header(msgspec.Struct, frozen=True):
 
 
 HAS_HUB, IS_LEAVING, IS_RESTARTING = 1, 2, 4
-"""Flags: the sender's own link to the hub is up; it goes; its daemon starts again."""
+"""Sender flags: it is connected to the hub, is leaving, or is restarting its daemon."""
 _encoder = msgspec.msgpack.Encoder()
 _decoder = msgspec.msgpack.Decoder(Plain)
-_rumours = msgspec.msgpack.Decoder(Rumour)
+_entry_decoder = msgspec.msgpack.Decoder(Rumour)
 
 
 @lru_cache(maxsize=512)
 def hint(device: str) -> bytes:
-    """Return the 8 bytes that stand for a device id."""
+    """Return the 8-byte hash that identifies a device in datagrams."""
     return hashlib.blake2b(device.encode(), digest_size=HINT_BYTES).digest()
 
 
 def write_header(header: Header) -> bytes:
-    """Return the bytes in clear."""
     count = header.count.to_bytes(4, "big")
     return bytes([VERSION]) + header.hint + header.session + count
 
 
 def read_header(datagram: bytes) -> Header | None:
-    """Return who claims to send it; None for what cannot be ours."""
+    """Decode the unverified header; return None if it is not a mesh datagram."""
     shortest = HEADER_BYTES + SEAL_BYTES
     if not shortest < len(datagram) <= DATAGRAM_MAX or datagram[0] != VERSION:
         return None
@@ -153,32 +152,32 @@ def read_header(datagram: bytes) -> Header | None:
     )
 
 
-def encode(plain: Plain) -> bytes:
-    """Return the bytes to be sealed."""
-    return _encoder.encode(plain)
+def encode(payload: Plain) -> bytes:
+    """Encode a payload for encryption."""
+    return _encoder.encode(payload)
 
 
 def decode(content: bytes) -> Plain | None:
-    """Return what was sealed; None for what is no message of this version."""
+    """Decode a decrypted payload; return None if it is invalid."""
     try:
         return _decoder.decode(content)
     except (msgspec.MsgspecError, UnicodeError, RecursionError):
         return None
 
 
-def write_rumour(rumour: Rumour) -> bytes:
-    """Return a rumour alone, as it is handed on outside the mesh."""
-    return _encoder.encode(rumour)
+def write_rumour(entry: Rumour) -> bytes:
+    """Encode a single gossip entry, to be passed on outside the mesh."""
+    return _encoder.encode(entry)
 
 
 def read_rumour(content: bytes) -> Rumour | None:
-    """Return a rumour that came alone; None for what is none."""
+    """Decode a single gossip entry; return None if it is invalid."""
     try:
-        return _rumours.decode(content[:DATAGRAM_MAX])
+        return _entry_decoder.decode(content[:DATAGRAM_MAX])
     except (msgspec.MsgspecError, UnicodeError, RecursionError):
         return None
 
 
 def size(gossip: Gossip) -> int:
-    """Return how many bytes it takes in a datagram."""
+    """Return how many bytes a gossip item takes in a datagram."""
     return len(_encoder.encode(gossip))

@@ -1,1 +1,1 @@
-"""Open this to change how devices find a hub and each other on a LAN, by mDNS."""
+"""mDNS discovery, with which devices find the hub and each other on a LAN."""

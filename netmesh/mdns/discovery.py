@@ -1,16 +1,15 @@
-"""A hub says where it is, a device asks. For neighbours see `netmesh.mdns.peers`.
+"""Hub discovery by mDNS; for neighbour discovery see `netmesh.mdns.peers`.
 
-A hint, never proof: anyone on the LAN can answer. What is found are addresses to
-try; signatures and certificates decide who is there. Rules:
+Results are only hints, since anyone on the LAN can respond. They are addresses to try;
+signatures and certificates establish the identity.
 
-- Answers are bounded in number and kind: so many names, so many addresses, unicast
-  ones only, of the fleet that was asked for.
-- A hub does not wait for its own announcement (1.2 s), and announces again when its
-  addresses change: a board may start before its network.
-- Both speak on the networks that others are on, in each family there is: on a LAN with
-  IPv6 alone, IPv4 finds nobody.
-- A device asks in a process of its own that is gone afterwards: it keeps neither
-  zeroconf's 5 MiB nor an open port 5353, and hostile packets meet no key of ours.
+* Results are limited in number, and to unicast addresses of the requested fleet.
+* A hub does not wait for its own announcement (1.2 s). It announces again when its
+  addresses change, because a board may start before its network.
+* Both sides use all external interfaces and both IP families: on an IPv6-only LAN, IPv4
+  finds nothing.
+* A device queries in a short-lived subprocess. So it keeps neither zeroconf's 5 MiB nor
+  an open port 5353, and hostile packets never reach a process with keys.
 """
 
 import asyncio
@@ -33,58 +32,58 @@ if TYPE_CHECKING:
 
 SERVICE = "_tutti-hub._tcp.local."
 VERSION = "1"
-NAMES_MAX = 32  # instances looked at; a hub needs one, a liar may have thousands
+NAMES_MAX = 32  # instances resolved; a hub has one, an attacker may have thousands
 ADDRESSES_MAX = 8  # of one instance
 FOUND_MAX = 64  # addresses in all
-SETTLE_FOR = 1.0  # seconds to go on listening after the first hub: there may be more
-RESOLVE_WITHIN = 3000  # milliseconds, zeroconf's unit
-LOOK_EVERY = 30.0  # seconds between looks at this machine's addresses
-START_WITHIN = 10.0  # seconds for the other process to start, on a slow board
+SETTLE_FOR = 1.0  # seconds to wait for more hubs after the first
+RESOLVE_WITHIN = 3000  # zeroconf uses milliseconds
+LOOK_EVERY = 30.0  # seconds
+START_WITHIN = 10.0  # seconds for the subprocess to start on a slow board
 OUTPUT_MAX = 64 * 1024
 
 
 class Announcement(Struct, frozen=True, kw_only=True):
-    """What a hub says of itself."""
+    """The data that a hub advertises by mDNS."""
 
     fleet: FleetName
     instance: str
-    """Tells two hubs of a fleet apart; letters, digits and hyphens."""
+    """Distinguishes the hubs of a fleet; letters, digits and hyphens."""
     port: int
     addresses: tuple[str, ...] = ()
     """Where it listens; all addresses of this machine when empty."""
 
     @property
     def name(self) -> str:
-        """Return the name of the instance; a DNS label has room for some fleets only.
+        """Return the instance name, with the fleet name cut to fit a DNS label.
 
-        Devices read the whole name of the fleet beside it.
+        Devices read the full fleet name from the TXT record.
         """
         room = LABEL_MAX - len(self.instance) - 1
         return f"{self.fleet[:room]}-{self.instance}"
 
 
 async def advertise(announcement: Announcement) -> None:
-    """Answer for a hub until cancelled; a machine without a network is no error."""
+    """Advertise a hub until cancelled; having no network is not an error."""
     while True:
         own = own_addresses()
         if not own:
             await asyncio.sleep(LOOK_EVERY)
             continue
         try:
-            await _answer(announcement, own)
-        except OSError:  # a network that comes or goes just now
+            await _respond(announcement, own)
+        except OSError:  # an interface is going up or down
             await asyncio.sleep(LOOK_EVERY)
 
 
 async def find_hubs(fleet: FleetName, *, within: float) -> tuple[str, ...]:
-    """Return the addresses, ``https://…``, that hubs of a fleet claim on this LAN.
+    """Return the ``https://…`` URLs that a fleet's hubs advertise on this LAN.
 
-    Takes up to ``within`` seconds, a second after the first answer otherwise. Nobody
-    there is an empty answer.
+    This takes up to ``within`` seconds, or one second after the first response. The
+    result is empty if no hub responds.
     """
     if not names.is_name(fleet):
         raise ConfigError(f"cannot look for hubs of {fleet!r}: {names.NAME_RULE}")
-    asking = await asyncio.create_subprocess_exec(
+    process = await asyncio.create_subprocess_exec(
         *(sys.executable, "-Pm", "netmesh.mdns.discovery", fleet, f"{within:g}"),
         stdin=asyncio.subprocess.DEVNULL,
         stdout=asyncio.subprocess.PIPE,
@@ -93,31 +92,31 @@ async def find_hubs(fleet: FleetName, *, within: float) -> tuple[str, ...]:
     )
     try:
         async with asyncio.timeout(within + START_WITHIN):
-            printed = await _output(asking)
+            printed = await _output(process)
     except TimeoutError:
         return ()
     finally:
-        if asking.returncode is None:
-            asking.kill()
-            await asking.wait()
+        if process.returncode is None:
+            process.kill()
+            await process.wait()
     return tuple(printed.decode("ascii", "replace").split())[:FOUND_MAX]
 
 
 async def browse(fleet: FleetName, *, within: float) -> tuple[str, ...]:
-    """Do what `find_hubs` does, in this process."""
+    """Find hubs like `find_hubs`, but in this process."""
     from zeroconf.asyncio import AsyncServiceBrowser, AsyncZeroconf  # noqa: PLC0415
 
     search, own = _Search(fleet=fleet), list(own_addresses())
     if not own:
         return ()
-    async with AsyncZeroconf(own) as asking, asyncio.TaskGroup() as group:
+    async with AsyncZeroconf(own) as client, asyncio.TaskGroup() as group:
 
-        def notice(zeroconf: "Zeroconf", name: str, **_: object) -> None:
+        def on_service(zeroconf: "Zeroconf", name: str, **_: object) -> None:
             if search.wants(name):
                 task = group.create_task(search.resolve(zeroconf, name))
                 search.names[name] = task
 
-        browser = AsyncServiceBrowser(asking.zeroconf, SERVICE, handlers=[notice])
+        browser = AsyncServiceBrowser(client.zeroconf, SERVICE, handlers=[on_service])
         with suppress(TimeoutError):
             async with asyncio.timeout(within):
                 await search.has_found.wait()
@@ -131,36 +130,38 @@ async def browse(fleet: FleetName, *, within: float) -> tuple[str, ...]:
 def candidates(
     fleet: FleetName,
     properties: Mapping[bytes, bytes | None],
-    places: Iterable[str],
+    advertised_addresses: Iterable[str],
     port: int | None,
 ) -> tuple[str, ...]:
-    """Return the addresses in one answer that are worth trying, none for a stranger."""
-    said = properties.get(b"fleet"), properties.get(b"v")
-    if said != (fleet.encode(), VERSION.encode()) or not port:
+    """Return the usable URLs in an mDNS response; none for another fleet."""
+    advertised = properties.get(b"fleet"), properties.get(b"v")
+    if advertised != (fleet.encode(), VERSION.encode()) or not port:
         return ()
-    usable = [address for address in places if addresses.is_usable(address)]
+    usable = [
+        address for address in advertised_addresses if addresses.is_usable(address)
+    ]
     return tuple(_url(address, port) for address in usable[:ADDRESSES_MAX])
 
 
 def own_addresses() -> tuple[str, ...]:
-    """Return where others may reach this machine, the likeliest first."""
+    """Return this machine's external addresses, the likeliest first."""
     return addresses.outward(netlink.machine())[:ADDRESSES_MAX]
 
 
 def import_path() -> str:
-    """Return where the other process finds this package, installed or not."""
+    """Return a PYTHONPATH with which a subprocess finds this package."""
     here = str(Path(__file__).parents[2])
     return os.pathsep.join(filter(None, (here, os.environ.get("PYTHONPATH", ""))))
 
 
 def main() -> None:
-    """Print what is found, an address a line: fleet and seconds are the arguments."""
+    """Print one hub URL per line; the arguments are the fleet and the timeout."""
     fleet, within = FleetName(sys.argv[1]), float(sys.argv[2])
     print("\n".join(asyncio.run(browse(fleet, within=within))))  # noqa: T201
 
 
 class _Search(Struct, kw_only=True):
-    """What one look at the LAN has found so far."""
+    """The state and results of one mDNS search."""
 
     fleet: FleetName
     found: dict[str, None] = field(default_factory=dict)  # a set in order of arrival
@@ -184,8 +185,8 @@ class _Search(Struct, kw_only=True):
             self.has_found.set()
 
 
-async def _answer(announcement: Announcement, own: tuple[str, ...]) -> None:
-    """Announce where the hub is for as long as this machine keeps these addresses."""
+async def _respond(announcement: Announcement, own: tuple[str, ...]) -> None:
+    """Advertise the hub for as long as this machine's addresses stay the same."""
     from zeroconf import Error  # noqa: PLC0415
     from zeroconf.asyncio import AsyncServiceInfo, AsyncZeroconf  # noqa: PLC0415
 
@@ -198,18 +199,18 @@ async def _answer(announcement: Announcement, own: tuple[str, ...]) -> None:
         server=f"{name}.local.",
         parsed_addresses=list(announcement.addresses or own),
     )
-    async with AsyncZeroconf(list(own)) as answering:  # says goodbye at its end
+    async with AsyncZeroconf(list(own)) as responder:  # unregisters on exit
         with suppress(Error):
-            await (await answering.async_register_service(info, allow_name_change=True))
-        while own_addresses() == own:  # noqa: ASYNC110 - nobody tells us
+            await (await responder.async_register_service(info, allow_name_change=True))
+        while own_addresses() == own:  # noqa: ASYNC110 - there is no notification
             await asyncio.sleep(LOOK_EVERY)
 
 
-async def _output(asking: asyncio.subprocess.Process) -> bytes:
-    if asking.stdout is None:
+async def _output(process: asyncio.subprocess.Process) -> bytes:
+    if process.stdout is None:
         return b""
-    printed = await asking.stdout.read(OUTPUT_MAX)
-    await asking.wait()
+    printed = await process.stdout.read(OUTPUT_MAX)
+    await process.wait()
     return printed
 
 

@@ -1,14 +1,13 @@
-"""Asks the LAN where missing neighbours are, and answers for this device, by mDNS.
+"""The mDNS browser: a subprocess that finds missing peers and advertises this device.
 
-`netmesh.mdns.peers` runs it as a process of its own, so that zeroconf's memory, an open
-port 5353 and hostile packets are gone when nobody is missing, and never meet a key of
-ours.
+`netmesh.mdns.peers` runs it only while a peer is missing. Otherwise there is no
+zeroconf in memory and no open port 5353, and hostile packets never reach a process with
+keys.
 
-- Standard input says who is missing, device ids on a line; each new line replaces the
-  one before. When it ends, because we are done or our parent died, this ends.
-- Standard output says ``device address port``, a line for each address to try.
-- Only the names of missing members are asked for, some at a time. Who else is called
-  what on the LAN, how often, and whether it says goodbye, is never looked at.
+* Each line on standard input lists the missing device ids and replaces the previous
+  line. The process exits when its input ends, which includes its parent's death.
+* Each line on standard output is ``device address port``, an address to try.
+* Only missing members are queried, a few at a time. All other mDNS traffic is ignored.
 """
 
 import asyncio
@@ -31,34 +30,34 @@ if TYPE_CHECKING:
 SERVICE = "_tutti-node._tcp.local."
 VERSION = "1"
 ADDRESSES_MAX = 4  # of one device
-ASKED_MAX = 16  # devices asked for in one round
+ASKED_MAX = 16
 ROUND_FIRST, ROUND_LAST = 1.0, 30.0  # seconds between rounds, doubled each time
-RESOLVE_WITHIN = 2000  # milliseconds, zeroconf's unit
-LOOK_EVERY = 1.0  # seconds between looks at addresses while there are none
-MEMORY_MAX = 96 * 1024 * 1024  # bytes of data: what a flood of records may fill
-NICENESS = 10  # whoever takes over meanwhile goes first
+RESOLVE_WITHIN = 2000  # zeroconf uses milliseconds
+LOOK_EVERY = 1.0  # seconds, while the machine has no address
+MEMORY_MAX = 96 * 1024 * 1024  # bytes; limits what a flood of records can fill
+NICENESS = 10  # a failover in progress has priority
 
 
 def places(
     properties: Mapping[bytes, bytes | None],
     expected: Mapping[bytes, bytes],
-    said: Iterable[str],
+    advertised: Iterable[str],
     port: int | None,
 ) -> tuple[Address, ...]:
-    """Return what in an answer is worth a try; none when it is not what was asked."""
+    """Return the usable addresses in a response; none if its properties differ."""
     if any(properties.get(key) != value for key, value in expected.items()) or not port:
         return ()
-    usable = [address for address in said if addresses.is_usable(address)]
+    usable = [address for address in advertised if addresses.is_usable(address)]
     return tuple((address, port) for address in usable[:ADDRESSES_MAX])
 
 
 def own_addresses() -> tuple[str, ...]:
-    """Return where neighbours may reach this machine, the likeliest first."""
+    """Return this machine's external addresses, the likeliest first."""
     return addresses.outward(netlink.machine())[:ADDRESSES_MAX]
 
 
-class _Looking(Struct, kw_only=True):
-    """The process's side: answers for us, asks for those that are missing."""
+class _Browser(Struct, kw_only=True):
+    """Advertises this device, and queries for the missing ones."""
 
     fleet: str
     device: str
@@ -69,51 +68,51 @@ class _Looking(Struct, kw_only=True):
     changed: asyncio.Event = field(default_factory=asyncio.Event)
 
     async def run(self) -> None:
-        """Look until standard input ends; begin anew when our addresses change."""
-        loop, orders = asyncio.get_running_loop(), asyncio.StreamReader()
+        """Run until standard input ends; restart when the local addresses change."""
+        loop, stdin = asyncio.get_running_loop(), asyncio.StreamReader()
         await loop.connect_read_pipe(
-            lambda: asyncio.StreamReaderProtocol(orders), sys.stdin
+            lambda: asyncio.StreamReaderProtocol(stdin), sys.stdin
         )
         async with asyncio.TaskGroup() as group:
-            looking = group.create_task(self._look())
-            while line := await orders.readline():
+            browsing = group.create_task(self._browse())
+            while line := await stdin.readline():
                 self.wanted = tuple(line.decode("ascii", "replace").split())
                 self.pause = ROUND_FIRST
                 self.changed.set()
-            looking.cancel()  # says goodbye
+            browsing.cancel()  # unregisters the service
 
-    async def _look(self) -> None:
+    async def _browse(self) -> None:
         while True:
             if own := own_addresses():
-                with suppress(OSError):  # a network that comes or goes just now
-                    await self._look_from(own)
+                with suppress(OSError):  # an interface is going up or down
+                    await self._browse_from(own)
             await asyncio.sleep(LOOK_EVERY)
 
-    async def _look_from(self, own: tuple[str, ...]) -> None:
+    async def _browse_from(self, own: tuple[str, ...]) -> None:
         from zeroconf.asyncio import AsyncServiceInfo, AsyncZeroconf  # noqa: PLC0415
 
         info = AsyncServiceInfo(
             SERVICE,
             f"{self.device}.{SERVICE}",
             port=self.port,
-            properties=self._said(self.device),
+            properties=self._properties(self.device),
             server=f"{self.device}.local.",
             parsed_addresses=list(own),
         )
         async with AsyncZeroconf(list(own)) as zeroconf:
-            # Who else claims our name does not make us take another one.
-            telling = await zeroconf.async_register_service(
+            # Keep the name even if another host claims it.
+            announcing = await zeroconf.async_register_service(
                 info, cooperating_responders=True
             )
             self.pause = ROUND_FIRST
-            await asyncio.gather(telling, self._ask(zeroconf))
+            await asyncio.gather(announcing, self._query_round(zeroconf))
             while own_addresses() == own:
-                await self._ask(zeroconf)
+                await self._query_round(zeroconf)
 
-    async def _ask(self, zeroconf: "AsyncZeroconf") -> None:
-        """Ask for some of the missing, all at once; then wait a little."""
-        some = self.rng.sample(self.wanted, min(len(self.wanted), ASKED_MAX))
-        await asyncio.gather(*(self._resolve(zeroconf, device) for device in some))
+    async def _query_round(self, zeroconf: "AsyncZeroconf") -> None:
+        """Query some of the missing devices in parallel, then back off."""
+        sample = self.rng.sample(self.wanted, min(len(self.wanted), ASKED_MAX))
+        await asyncio.gather(*(self._resolve(zeroconf, device) for device in sample))
         self.changed.clear()
         with suppress(TimeoutError):
             async with asyncio.timeout(self.pause):
@@ -129,13 +128,13 @@ class _Looking(Struct, kw_only=True):
         with suppress(Error, OSError):
             if not await info.async_request(zeroconf.zeroconf, RESOLVE_WITHIN):
                 return
-            expected = self._said(device)
+            expected = self._properties(device)
             for address, port in places(
                 info.properties, expected, info.parsed_addresses(), info.port
             ):
                 print(device, address, port, flush=True)  # noqa: T201
 
-    def _said(self, device: str) -> dict[bytes, bytes]:
+    def _properties(self, device: str) -> dict[bytes, bytes]:
         return {
             b"fleet": self.fleet.encode(),
             b"device": device.encode(),
@@ -144,9 +143,9 @@ class _Looking(Struct, kw_only=True):
 
 
 def _forget(zeroconf: "AsyncZeroconf", device: str) -> None:
-    """Forget what was said of a device, so that it is asked anew.
+    """Drop a device's cached records, so that it is queried again.
 
-    A lie may be told to last for 68 years, and what is remembered is not asked for.
+    A forged record may have a TTL of 68 years, and cached names are not queried.
     """
     cache = zeroconf.zeroconf.cache
     for name in (f"{device}.{SERVICE}", f"{device}.local."):
@@ -154,13 +153,13 @@ def _forget(zeroconf: "AsyncZeroconf", device: str) -> None:
 
 
 def main() -> None:
-    """Ask and answer: fleet, device and port are the arguments."""
-    with suppress(OSError):  # a unit's filter may forbid it, and then has its own
+    """Run the browser; the arguments are the fleet, the device id and the port."""
+    with suppress(OSError):  # the unit's syscall filter may forbid it, and sets its own
         os.nice(NICENESS)
     with suppress(OSError, ValueError):
         resource.setrlimit(resource.RLIMIT_DATA, (MEMORY_MAX, MEMORY_MAX))
     fleet, device, port = sys.argv[1:4]
-    asyncio.run(_Looking(fleet=fleet, device=device, port=int(port)).run())
+    asyncio.run(_Browser(fleet=fleet, device=device, port=int(port)).run())
 
 
 if __name__ == "__main__":

@@ -148,7 +148,7 @@ def test_a_machine_that_fails_starts_anew_and_knows_all(site):
         raise RuntimeError("invented")
 
     site.meshes["n1"].announce("web/web.1", b"mine")
-    site.meshes["n1"]._ask(fail)  # noqa: SLF001 - there is no other way to break it
+    site.meshes["n1"]._submit(fail)  # noqa: SLF001 - there is no other way to break it
     wait(lambda: bool(site.errors))
     assert "invented" in site.errors.pop()
     said = lambda: site.meshes["n2"].view.rumours[DEVICES[0].id]  # noqa: E731
