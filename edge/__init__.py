@@ -1,7 +1,7 @@
-"""The common language of Tutti: documents, trust, topics, placement.
+"""Code shared by all Tutti programs: documents, trust, topics and placement.
 
-Nothing here imports ``netmesh``, ``node`` or ``hub``.
-The operator's tools (``edge.ctl``, ``edge.lab``) stand above all of them.
+Nothing here imports ``netmesh``, ``node`` or ``hub``, except the operator's tools
+(``edge.ctl``, ``edge.lab``), which are layered above them.
 """
 
 __version__ = "0.1.0"

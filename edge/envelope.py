@@ -1,13 +1,13 @@
-"""DSSE envelopes: the exact bytes that were signed, their type, the signatures.
+"""DSSE envelopes: a signed payload with its type and signatures.
 
-Rules, in this order, for every decoder: size cap, shape, signatures, and only then
-the payload (`edge.documents.parse`). An envelope and its payload each have exactly one
-spelling: bytes that do not come out again when encoded are refused. That one check
-refuses duplicate keys, white space, explicit defaults and numbers written oddly; the
-typed decoder refuses NaN, infinity, lone surrogates and nesting.
+Every decoder checks, in this order: the size limit, the structure, the signatures, and
+only then the payload (`edge.documents.parse`). An envelope and its payload each have
+one canonical encoding: input that does not re-encode to the same bytes is rejected.
+That check rejects duplicate keys, white space, explicit defaults and unusual number
+formats; the typed decoder rejects NaN, infinity, lone surrogates and deep nesting.
 
-Key ids are the public keys themselves, as hints: who signed is decided by checking the
-signature, whether that counts is decided in `edge.trust`.
+Key ids are the public keys themselves and are only hints: verifying the signature
+establishes the signer, and `edge.trust` decides whether the signer is authorised.
 Source: DSSE v1 (secure-systems-lab/dsse), protocol.md.
 """
 
@@ -28,14 +28,17 @@ SIGNATURES_MAX = 8  # bounds the work a forger can cause per envelope
 BUNDLE_MAX = 1024 * 1024  # one MQTT message or one request
 BUNDLE_COUNT_MAX = 512
 BUNDLE_SIGNATURES_MAX = 1024
-"""Two for each document, as a member has; checking them takes a small board a second,
-and eight for each would take it four."""
+"""Two per document, as in a member document.
+
+A small board verifies that many in a second; eight per document would take four
+seconds.
+"""
 TYPE_PREFIX = "application/vnd.tutti."
-EXCERPT_MAX = 200  # characters of a peer's mistake that fit in a line of a log
+EXCERPT_MAX = 200  # characters of a peer's error that fit in a log line
 
 
 class Signature(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """One signature; ``keyid`` is the signer's public key, ``sig`` 64 bytes, base64."""
+    """A DSSE signature: ``keyid`` is the public key, ``sig`` 64 bytes in base64."""
 
     keyid: str
     sig: str
@@ -48,7 +51,7 @@ class Envelope(
     forbid_unknown_fields=True,
     rename={"payload_type": "payloadType"},
 ):
-    """A payload with its type and signatures, as it travels."""
+    """A DSSE envelope in its wire format: payload, payload type and signatures."""
 
     payload_type: str
     payload: Annotated[str, Meta(extra_json_schema={"contentEncoding": "base64url"})]
@@ -61,12 +64,12 @@ class Envelope(
 
     @property
     def digest(self) -> str:
-        """Return the identity of the document: type and payload, not the signatures."""
+        """Return the document's digest, which covers type and payload only."""
         return digest(self.payload_type, self.body)
 
 
 def pre_authentication(payload_type: str, payload: bytes) -> bytes:
-    """Return what is signed: type and payload, each with its length (DSSE PAE)."""
+    """Return the bytes to sign: length-prefixed type and payload (DSSE PAE)."""
     kind = payload_type.encode()
     return b"DSSEv1 %d %s %d %s" % (len(kind), kind, len(payload), payload)
 
@@ -94,42 +97,42 @@ def sign(payload_type: str, payload: bytes, keys: Sequence[sealing.Signer]) -> b
 
 
 def encode(envelope: Envelope) -> bytes:
-    """Return the one spelling of ``envelope``."""
+    """Return the canonical encoding of ``envelope``."""
     return msgspec.json.encode(envelope)
 
 
 def decode(data: bytes) -> Envelope:
-    """Return the envelope in ``data``; raise `WireError` for anything irregular."""
-    return _decoded(data)[0]
+    """Decode an envelope; raise `WireError` if it is invalid or not canonical."""
+    return _decode(data)[0]
 
 
 def opened(data: bytes) -> tuple[str, bytes, frozenset[str]]:
-    """Return type, payload and `signers` of what `decode` reads, in one go."""
-    envelope, body = _decoded(data)
+    """Decode and verify an envelope; return its type, payload and `signers`."""
+    envelope, body = _decode(data)
     return envelope.payload_type, body, _signers(envelope, body)
 
 
-def _decoded(data: bytes) -> tuple[Envelope, bytes]:
+def _decode(data: bytes) -> tuple[Envelope, bytes]:
     if len(data) > ENVELOPE_MAX:
         raise WireError(f"cannot read an envelope of {len(data)} bytes: too large")
     try:
         envelope = msgspec.json.decode(data, type=Envelope)
         body = envelope.body
-        regular = encode(envelope) == data and len(body) <= PAYLOAD_MAX
+        is_canonical = encode(envelope) == data and len(body) <= PAYLOAD_MAX
     except (msgspec.MsgspecError, binascii.Error, RecursionError, ValueError) as error:
         raise WireError(f"cannot read an envelope: {excerpt(error)}") from error
-    if not regular or len(envelope.signatures) > SIGNATURES_MAX:
-        raise WireError("cannot read an envelope: not in its one regular spelling")
+    if not is_canonical or len(envelope.signatures) > SIGNATURES_MAX:
+        raise WireError("cannot read an envelope: not canonically encoded")
     return envelope, body
 
 
 def excerpt(error: Exception) -> str:
-    """Return what is wrong, fit for a terminal: a peer may have chosen the words."""
+    """Return an error's text, shortened and sanitised: a peer may have chosen it."""
     return legible.plain(str(error)[:EXCERPT_MAX])
 
 
 def signers(envelope: Envelope) -> frozenset[str]:
-    """Return the distinct public keys whose signatures hold."""
+    """Return the distinct public keys whose signatures are valid."""
     return _signers(envelope, envelope.body)
 
 
@@ -143,7 +146,7 @@ def _signers(envelope: Envelope, body: bytes) -> frozenset[str]:
 
 
 class Bundle(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """Several envelopes that travel together; each is judged for itself."""
+    """Several envelopes sent in one message; each is verified separately."""
 
     documents: tuple[msgspec.Raw, ...]
 
@@ -155,7 +158,7 @@ def bundle(envelopes: Iterable[bytes]) -> bytes:
 
 
 def unbundle(data: bytes) -> tuple[bytes, ...]:
-    """Return the encoded envelopes in ``data``; raise `WireError` if it is too much."""
+    """Split a bundle into encoded envelopes; raise `WireError` if over a limit."""
     if len(data) > BUNDLE_MAX:
         raise WireError(f"cannot read a bundle of {len(data)} bytes: too large")
     try:

@@ -1,23 +1,23 @@
-"""Everything that can go wrong, by whose fault it is.
+"""The exception hierarchy, grouped by cause.
 
 ::
 
     EdgeError
-    ├── ManifestError        the user's file: fix the line it names
-    ├── ConfigError          the operator's set-up: a setting, a key, a folder
-    │   ├── KeyMissing       this machine does not hold the key that signs
-    │   └── StoreError       state on disk that cannot be read or written
-    │       ├── StoreAway    a database server does not do it now; later it may
-    │       └── Damaged      state that says who a device is, and says nothing any more
-    ├── WireError            a peer's bytes are not what the protocol allows
-    ├── TrustError           a refusal: signature, scope, recipient, version
-    ├── RequestError         the hub answered a request with a refusal
-    ├── LabError             the lab on this machine cannot do what was asked
+    ├── ManifestError        invalid manifest; the error names the line
+    ├── ConfigError          invalid local set-up: a setting, a key, a folder
+    │   ├── KeyMissing       the signing key is not on this machine
+    │   └── StoreError       stored state cannot be read or written
+    │       ├── StoreAway    the database server is temporarily unavailable
+    │       └── Damaged      a device's identity files are corrupt
+    ├── WireError            data from a peer violates the protocol
+    ├── TrustError           verification failed: signature, scope, recipient, version
+    ├── RequestError         the hub rejected a request
+    ├── LabError             a local lab operation failed
     │   └── LabMissing       no lab, or no machine in it, has that name
-    ├── ImageError           an image cannot be made, changed, written or booted here
-    └── TemporaryError       the world's fault: trying again may help
-        ├── Unreachable      nobody answered
-        └── RuntimeFailure   Podman could not do it this time
+    ├── ImageError           an image cannot be built, changed, written or booted
+    └── TemporaryError       transient failure; a retry may succeed
+        ├── Unreachable      no response from the server
+        └── RuntimeFailure   a Podman operation failed
 
 Messages begin with "cannot", name the thing and the place, and say what to do.
 Expected outcomes are values (`edge.trust.Refused`), not exceptions.
@@ -25,20 +25,20 @@ Expected outcomes are values (`edge.trust.Refused`), not exceptions.
 
 
 class EdgeError(Exception):
-    """Root of all errors Tutti raises on purpose."""
+    """Base class of all errors that Tutti raises on purpose."""
 
 
 class ManifestError(EdgeError):
-    """A manifest says something we cannot do.
+    """A manifest is invalid or asks for something unsupported.
 
-    Attributes: ``path`` is the dotted place (``workload.web.image``), ``file`` and
-    ``line`` where known (``line`` counts from 1, 0 when unknown).
+    Attributes: ``path`` is the dotted key (``workload.web.image``); ``file`` and
+    ``line`` are set where known (``line`` counts from 1, and is 0 when unknown).
     """
 
     def __init__(
         self, problem: str, *, path: str = "", file: str = "", line: int = 0
     ) -> None:
-        """Keep the parts, so that callers can add the file they read."""
+        """Store the parts separately, so that callers can add the file name."""
         super().__init__(problem)
         self.problem = problem
         self.path = path
@@ -64,22 +64,22 @@ class StoreError(ConfigError):
 
 
 class Damaged(StoreError):  # noqa: N818 - reads as the state it names
-    """What says who a device is can be read, and means nothing any more."""
+    """A device's identity files are readable but corrupt."""
 
 
 class StoreAway(StoreError):  # noqa: N818 - reads as the state it names
-    """A database server does not do what it is asked; later it may."""
+    """The database server is temporarily unavailable."""
 
 
 class WireError(EdgeError):
-    """Bytes from a peer break the protocol; nothing was changed."""
+    """Data from a peer violates the protocol; nothing was changed."""
 
 
 class TrustError(EdgeError):
-    """A document was refused; ``reason`` is the name it is counted under."""
+    """Verification failed; ``reason`` is the code under which that is counted."""
 
     def __init__(self, reason: str, problem: str) -> None:
-        """Keep the counted name apart from the sentence."""
+        """Store the reason code separately from the message."""
         super().__init__(problem)
         self.reason = reason
 
@@ -88,18 +88,18 @@ class RequestError(EdgeError):
     """The hub refused a request; ``status`` is the HTTP status code."""
 
     def __init__(self, status: int, reason: str, problem: str) -> None:
-        """Keep what the caller decides by: the status and the named reason."""
+        """Store the status and reason code, which callers act on."""
         super().__init__(problem)
         self.status = status
         self.reason = reason
 
 
 class LabError(EdgeError):
-    """The lab on this machine cannot do what was asked."""
+    """An operation on the local lab failed."""
 
 
 class LabMissing(LabError):  # noqa: N818 - reads as the state it names
-    """No lab on this machine, or no machine in that lab, has the name."""
+    """The named lab, or the named machine in a lab, does not exist."""
 
 
 class ImageError(EdgeError):
@@ -107,17 +107,17 @@ class ImageError(EdgeError):
 
 
 class TemporaryError(EdgeError):
-    """The world's fault; trying again after ``retry_after`` seconds may help."""
+    """A transient failure; a retry after ``retry_after`` seconds may succeed."""
 
     def __init__(self, problem: str, *, retry_after: float = 1.0) -> None:
-        """Keep the pause that makes sense before the next try, in seconds."""
+        """Store the suggested delay before a retry, in seconds."""
         super().__init__(problem)
         self.retry_after = retry_after
 
 
 class Unreachable(TemporaryError):  # noqa: N818 - reads as the state it names
-    """Nobody answered at the address."""
+    """A server cannot be reached or did not respond."""
 
 
 class RuntimeFailure(TemporaryError):  # noqa: N818 - Podman's failure, not ours
-    """Podman could not perform an action this time."""
+    """A container runtime (Podman) operation failed; a retry may succeed."""

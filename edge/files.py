@@ -1,9 +1,9 @@
-"""Write a file so that a power cut leaves the old content or the new, never half.
+"""Atomic file writes: a power cut leaves the old content or the new, never a mix.
 
-Temporary file in the same folder, fsync, rename, fsync of the folder: measured on a
-real ext4 image, a rename without fsync comes back as an empty file. A folder that had
-to be made is fsynced into the one above it, or the file would be lost together with it.
-What a power cut leaves of a temporary file is removed by `sweep`.
+A write creates a temporary file in the same folder, fsyncs it, renames it and fsyncs
+the folder. Measured on a real ext4 image, a rename without fsync comes back as an empty
+file. A newly created folder is fsynced into its parent, or the file would be lost with
+it. `remove_temporary` deletes the temporary files that a power cut leaves.
 """
 
 import errno
@@ -15,12 +15,12 @@ from edge.errors import StoreError
 
 PRIVATE = 0o600
 PRIVATE_FOLDER = 0o700
-RANDOM_BYTES = 6  # two writers of one file at once do not meet
-KERNELS_AT_ONCE = 16 * 1024  # bytes of one of the kernel's files; most fit
+RANDOM_BYTES = 6  # keeps the temporary names of concurrent writers apart
+KERNELS_AT_ONCE = 16 * 1024  # most files in /proc and /sys fit in one read
 TEMPORARY = ".part"
-"""How temporary files end; nothing else may be called so."""
+"""The suffix of temporary files; no other file may use it."""
 FORMAT, FORMAT_MAX = "format", 16
-"""The file that says how everything beside it is stored: a number, 1 without it."""
+"""The file with a folder's storage format number; the format is 1 without it."""
 
 
 def write(path: Path, content: bytes, *, mode: int = PRIVATE) -> None:
@@ -34,39 +34,41 @@ def write(path: Path, content: bytes, *, mode: int = PRIVATE) -> None:
 
 
 def write_volatile(path: str, content: bytes) -> None:
-    """Replace a file on a tmpfs: nobody sees half of it, and a reboot forgets it.
+    """Atomically replace a file on a tmpfs, without fsync; raise `StoreError`.
 
-    Raises `StoreError`. In a seventh of the time of `write`, for what is written every
-    few seconds; one program writes it.
+    This takes a seventh of the time of `write`, and is meant for files that a single
+    process rewrites every few seconds.
     """
-    fresh = f"{path}{TEMPORARY}"
+    temporary = f"{path}{TEMPORARY}"
     flags = os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC
     try:
-        descriptor = os.open(fresh, flags, PRIVATE)
+        descriptor = os.open(temporary, flags, PRIVATE)
         try:
             if os.write(descriptor, content) < len(content):
                 raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
         finally:
             os.close(descriptor)
-        os.replace(fresh, path)  # noqa: PTH105 - a `Path` takes as long as the rest
+        os.replace(temporary, path)  # noqa: PTH105 - a `Path` takes as long as the rest
     except OSError as error:
         raise StoreError(f"cannot write {path}: {error.strerror}") from error
 
 
 def create(path: Path, content: bytes) -> None:
-    """Write a new private file durably; raise `StoreError` where the name is taken."""
+    """Create a private file durably; raise `StoreError` if it already exists."""
     try:
         _replace(path, content, PRIVATE, move_new)
     except FileExistsError as error:
-        problem = f"cannot write {path}: there is one already"
+        problem = f"cannot write {path}: it already exists"
         raise StoreError(f"{problem}; remove it, or choose another name") from error
     except OSError as error:
         problem = f"cannot write {path}: {error.strerror}"
-        raise StoreError(f"{problem}; choose another place, or free space") from error
+        raise StoreError(
+            f"{problem}; choose another location, or free space"
+        ) from error
 
 
 def read(path: Path, *, at_most: int) -> bytes | None:
-    """Return the content, None where there is none; refuse more than ``at_most``."""
+    """Return a file's content, or None if missing; fail above ``at_most`` bytes."""
     try:
         with path.open("rb") as file:
             content = file.read(at_most + 1)
@@ -83,44 +85,44 @@ def read(path: Path, *, at_most: int) -> bytes | None:
 
 
 def glance(path: str) -> str:
-    """Return what a small file of the kernel or a tmpfs says, "" where there is none.
+    """Read a small file in /proc, /sys or a tmpfs; return "" on any error.
 
-    In a third of the time of `Path.read_text`: devices read dozens, again and again.
+    This takes a third of the time of `Path.read_text`; devices poll dozens of files.
     """
     try:
         descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
     except OSError:
         return ""
-    said = b""
+    content = b""
     try:
-        while part := os.read(descriptor, KERNELS_AT_ONCE):
-            said += part
-    except OSError:  # of a process that has ended meanwhile
+        while chunk := os.read(descriptor, KERNELS_AT_ONCE):
+            content += chunk
+    except OSError:  # the file belonged to a process that has exited
         return ""
     finally:
         os.close(descriptor)
-    return said.decode(errors="replace")
+    return content.decode(errors="replace")
 
 
-def check_format(folder: Path, reads: int, program: str) -> None:
-    """Refuse a folder in a newer format than the program ``reads``: `StoreError`.
+def check_format(folder: Path, supported: int, program: str) -> None:
+    """Raise `StoreError` if a folder's format is newer than ``supported``.
 
-    A release that changes the format writes its number there first.
+    A release that changes the format first writes the new number to the folder.
     """
-    said = (read(folder / FORMAT, at_most=FORMAT_MAX) or b"").strip()
-    if said.isdigit() and int(said) > reads:
-        raise too_new(folder, said.decode(), reads, program)
+    stored = (read(folder / FORMAT, at_most=FORMAT_MAX) or b"").strip()
+    if stored.isdigit() and int(stored) > supported:
+        raise too_new(folder, stored.decode(), supported, program)
 
 
 def too_new(path: Path | str, found: str, reads: object, program: str) -> StoreError:
-    """Return what is wrong with state that a newer release left."""
+    """Return the error for state that a newer release wrote."""
     problem = f"cannot use {path}: it has format {found}, this {program} reads {reads}"
     advice = "install the newer release again, or restore a backup from before it"
     return StoreError(f"{problem}; {advice}")
 
 
 def remove(path: Path) -> None:
-    """Remove ``path`` durably; a file that is not there is fine."""
+    """Remove ``path`` durably; ignore a missing file."""
     try:
         path.unlink(missing_ok=True)
         sync_folder(path.parent)
@@ -131,9 +133,9 @@ def remove(path: Path) -> None:
 
 
 def sweep(folder: Path) -> None:
-    """Remove what interrupted writes left in ``folder``; call it before writing there.
+    """Delete the temporary files of interrupted writes; call before writing there.
 
-    Raises `StoreError`. A folder that is not there is fine.
+    Raises `StoreError`. A missing folder is ignored.
     """
     try:
         for path in folder.glob(f".*{TEMPORARY}"):
@@ -143,18 +145,18 @@ def sweep(folder: Path) -> None:
 
 
 def make_folder(folder: Path, *, mode: int = PRIVATE_FOLDER) -> None:
-    """Make ``folder`` and those above it durably; one that is there stays as it is.
+    """Create ``folder`` and its parents durably; leave an existing one unchanged.
 
-    Where there is a link that leads to nothing, its target is made: systemd leaves such
-    a one when the folder of a unit is moved aside.
+    For a dangling symlink the target is created: systemd leaves such a link when a
+    unit's folder is moved aside.
     """
     if folder.is_dir():
         return
     folder = folder.resolve()
-    missing = [each for each in (folder, *folder.parents) if not each.exists()]
+    missing = [created for created in (folder, *folder.parents) if not created.exists()]
     folder.mkdir(mode=mode, parents=True, exist_ok=True)
-    for each in missing:
-        sync_folder(each.parent)
+    for created in missing:
+        sync_folder(created.parent)
 
 
 def sync_folder(folder: Path) -> None:
@@ -169,12 +171,12 @@ def sync_folder(folder: Path) -> None:
 def move_new(
     temporary: Path, path: Path, link: Callable[[Path, Path], None] = os.link
 ) -> None:
-    """Rename ``temporary`` to a name that nobody has; raise `FileExistsError`."""
+    """Rename ``temporary`` to ``path``; raise `FileExistsError` if that exists."""
     try:
         link(temporary, path)
     except FileExistsError:
         raise
-    except OSError:  # FAT gives a file one name only: that is taken first, then filled
+    except OSError:  # FAT has no hard links: reserve the name first, then replace it
         os.close(os.open(path, os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, PRIVATE))
         try:
             temporary.replace(path)

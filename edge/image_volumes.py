@@ -15,10 +15,11 @@ def normalize(path: str) -> str:
 
 
 def uncovered(workload: Workload, declared: Iterable[str]) -> tuple[str, ...]:
-    """Return the declared paths whose content a device keeps for this workload.
+    """Return the image's `VOLUME` paths that the workload mounts nothing on.
 
-    Only a volume or tmpfs on the very same path replaces an image volume; one on a
-    parent folder does not. Jobs and functions start empty on every run.
+    The device creates a volume for each. Only a volume or tmpfs on exactly the same
+    path replaces an image volume; one on a parent folder does not. Jobs and functions
+    start empty on every run.
     """
     if workload.run or workload.disk:
         return ()

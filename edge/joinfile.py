@@ -1,10 +1,10 @@
-"""The join file: what a device needs to find its fleet, know it and be let in.
+"""The join file, with which a new device finds, verifies and joins its fleet.
 
-Plain TOML, so that the standard library reads it on a device. It carries the seed of
-a join key: whoever holds the file may add devices until the voucher closes.
-`parse` refuses a file that is damaged or put together from two fleets: the voucher must
-be of the same fleet and name the public half of the seed. Whether an operator signed
-the voucher is judged later, by `edge.trust`, against the root's fingerprint.
+It is plain TOML, so a device can read it with the standard library. It contains the
+seed of a join key: anyone with the file can add devices until the enrolment voucher
+expires. `parse` rejects a file that is damaged or combines two fleets: the voucher must
+belong to the same fleet and name the seed's public key. `edge.trust` verifies later,
+against the root fingerprint, that an operator signed the voucher.
 """
 
 import re
@@ -25,12 +25,12 @@ FLOORS_MAX = 64
 FIELDS = frozenset({"fleet", "root", "hubs", "seed", "voucher", "floors"})
 DIGEST = re.compile(r"sha256:[0-9a-f]{64}")
 STREAM = re.compile(r"[A-Za-z0-9_/:-]{1,256}")
-NEW_ONE = "make a new one with `edgectl token create`"
+NEW_ONE = "create a new one with `edgectl token create`"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class JoinFile:
-    """What `edgectl token create` wrote and `edge-node run --join` reads."""
+    """The file that `edgectl token create` writes and `edge-node run --join` reads."""
 
     fleet: str
     root: str
@@ -42,11 +42,11 @@ class JoinFile:
     voucher: bytes
     """The encoded envelope an operator signed."""
     floors: Mapping[str, int] = field(default_factory=dict)
-    """Stream → the lowest counter to believe, for a device that holds nothing."""
+    """Stream → the lowest version counter that a device without documents accepts."""
 
 
 def parse(text: str) -> JoinFile:
-    """Return what a join file says; raise `ConfigError` if it cannot be used."""
+    """Parse a join file; raise `ConfigError` if it is invalid."""
     if len(text.encode(errors="replace")) > JOIN_MAX:
         raise _unusable(f"it is larger than {JOIN_MAX} bytes")
     try:
@@ -55,9 +55,9 @@ def parse(text: str) -> JoinFile:
         raise _unusable(f"it is damaged ({misread(text, error)})") from error
     except RecursionError as error:
         raise _unusable(f"it is damaged ({error})") from error
-    strange = sorted(table.keys() ^ FIELDS)
-    if strange:
-        raise _unusable(f"it is no join file of this version ({strange[0]!r})")
+    unexpected = sorted(table.keys() ^ FIELDS)
+    if unexpected:
+        raise _unusable(f"it has an unknown or missing key ({unexpected[0]!r})")
     join = JoinFile(
         fleet=_fleet(table["fleet"]),
         root=_root(table["root"]),
@@ -71,16 +71,16 @@ def parse(text: str) -> JoinFile:
 
 
 def render(join: JoinFile) -> str:
-    """Return the text of a join file, with a line that says what it is worth.
+    """Return the text of a join file, with a header comment on its terms.
 
-    Raises `ConfigError` for what `parse` would refuse.
+    Raises `ConfigError` for a file that `parse` would reject.
     """
     terms = voucher(join)
     closes = datetime.fromtimestamp(terms.closes_at, UTC).strftime("%Y-%m-%d %H:%M")
     hubs = ", ".join(f'"{each}"' for each in join.hubs)
     floors = ", ".join(f'"{key}" = {low}' for key, low in sorted(join.floors.items()))
     lines = (
-        "# Whoever holds this file can add devices to the fleet: keep it like a key.",
+        "# Anyone with this file can add devices to the fleet. Keep it secret.",
         f"# Site {terms.site}, {counted(terms.uses, 'device')}, until {closes} UTC.",
         f'fleet = "{join.fleet}"',
         f'root = "{join.root}"',
@@ -95,20 +95,20 @@ def render(join: JoinFile) -> str:
 
 
 def voucher(join: JoinFile) -> Voucher:
-    """Return the voucher inside, unverified; raise `ConfigError` if unreadable."""
+    """Return the enrolment voucher, unverified; raise `ConfigError` if unreadable."""
     try:
         sealed = envelope.decode(join.voucher)
         document = documents.parse(sealed.payload_type, sealed.body)
     except WireError as error:
         raise _unusable(f"its voucher is damaged ({error})") from error
     if not isinstance(document, Voucher):
-        raise _unusable(f"it carries no voucher but a {sealed.payload_type[:60]!r}")
+        raise _unusable(f"it has a {sealed.payload_type[:60]!r}, not a voucher")
     return document
 
 
 def _check(join: JoinFile, terms: Voucher) -> None:
     if terms.fleet != join.fleet:
-        problem = f"its voucher is of fleet {terms.fleet!r}, not {join.fleet!r}"
+        problem = f"its voucher is for fleet {terms.fleet!r}, not {join.fleet!r}"
         raise _unusable(problem)
     if terms.key != sealing.SigningKey(join.seed).public:
         raise _unusable("its voucher belongs to another seed")
@@ -117,20 +117,22 @@ def _check(join: JoinFile, terms: Voucher) -> None:
 def _fleet(value: object) -> str:
     text = _text(value, "fleet")
     if not names.is_name(text):
-        raise _unusable(f"its fleet {text[:80]!r} is no name ({names.NAME_RULE})")
+        raise _unusable(
+            f"its fleet {text[:80]!r} is not a valid name ({names.NAME_RULE})"
+        )
     return text
 
 
 def _root(value: object) -> str:
     text = _text(value, "root")
     if not DIGEST.fullmatch(text):
-        raise _unusable("its root is no fingerprint (sha256: and 64 digits)")
+        raise _unusable("its root is not a fingerprint (sha256: and 64 digits)")
     return text
 
 
 def _hubs(value: object) -> tuple[str, ...]:
     if not isinstance(value, list) or len(value) > HUBS_MAX:
-        raise _unusable(f"its hubs are no list of at most {HUBS_MAX} addresses")
+        raise _unusable(f"its hubs are not a list of at most {HUBS_MAX} addresses")
     return tuple(_hub(each) for each in value)
 
 
@@ -142,7 +144,7 @@ def _hub(value: object) -> str:
     except ValueError:
         is_hub = False
     if not is_hub or not re.fullmatch(r"[!#-&(-~]+", text):
-        raise _unusable(f"its hub {text[:80]!r} is no https:// address")
+        raise _unusable(f"its hub {text[:80]!r} is not an https:// address")
     return text.rstrip("/")
 
 
@@ -158,18 +160,18 @@ def _seed(value: object) -> bytes:
 
 def _floors(value: object) -> dict[str, int]:
     if not isinstance(value, dict) or len(value) > FLOORS_MAX:
-        raise _unusable(f"its floors are no table of at most {FLOORS_MAX} streams")
+        raise _unusable(f"its floors are not a table of at most {FLOORS_MAX} streams")
     for stream, low in value.items():
         if not STREAM.fullmatch(stream):
-            raise _unusable(f"its floors name {stream[:80]!r}, which is no stream")
+            raise _unusable(f"its floors name {stream[:80]!r}, which is not a stream")
         if type(low) is not int or not 0 <= low <= names.COUNTER_MAX:
-            raise _unusable(f"its floor of {stream!r} is no counter")
+            raise _unusable(f"its floor of {stream!r} is not a valid counter")
     return value
 
 
 def _text(value: object, key: str) -> str:
     if not isinstance(value, str):
-        raise _unusable(f"its {key!r} is no text")
+        raise _unusable(f"its {key!r} is not a string")
     return value
 
 

@@ -1,9 +1,10 @@
-"""Words of others: read as they were saved, and fit to be shown and passed on.
+"""Text helpers: decoding, sanitising untrusted text, and formatting for messages.
 
-What a hub, a device, a registry or a stranger wrote may hold bytes that move the
-cursor, colour the screen or turn text around, and so make a terminal show what is not
-so: a second fingerprint, which an operator then approves. It may order systemd about,
-or look like a line of ours in a log. Standard library only: a console stays small.
+Text from a hub, device, registry or stranger may contain control sequences that move
+the cursor, change colours or reverse the text. A terminal could then show something
+false, such as a second fingerprint that an operator approves. The text could also send
+commands to systemd or forge a log line. This module uses only the standard library, to
+keep the device console small.
 """
 
 import re
@@ -12,7 +13,7 @@ from collections.abc import Iterable
 FEW = 3
 INSTEAD = "�"
 LONG = 400
-"""Characters; the longest reason of ours has half of them, and sixteen hubs fit."""
+"""Characters; Tutti's longest reason needs half, and sixteen hub addresses fit."""
 MORE = "…"
 PLACE = re.compile(r"line (\d+), column (\d+)")
 STEERING = re.compile(
@@ -20,17 +21,19 @@ STEERING = re.compile(
     r"|(?:\x1b[]PX^_]|[\x90\x98\x9d-\x9f])[^\x07\x1b\x9c]{0,4096}(?:\x07|\x1b\\|\x9c)"
     r"|\x1b[ -/]{0,8}[0-OQ-WYZ\\`-~]"
 )
-"""What a program says to its terminal and not to people, in the words of ECMA-48.
-What has no end is none of it: nobody hides the rest of a line."""
+"""Terminal control sequences (ECMA-48).
+
+An unterminated sequence does not match, so it cannot hide the rest of a line.
+"""
 TAB = 8
 UTF_16 = (b"\xff\xfe", b"\xfe\xff")
-"""What such a text begins with; ``>`` of Windows PowerShell writes it."""
+"""Byte order marks of UTF-16, which ``>`` in Windows PowerShell writes."""
 
 
 def decoded(content: bytes) -> str:
-    """Return a text as it was saved, without the mark that some editors put first.
+    """Decode a UTF-8 or UTF-16 file, dropping any byte order mark.
 
-    Raises `ValueError` with the place that is no text, and what to do.
+    Raises `ValueError` with the invalid line and a remedy.
     """
     encoding = "utf-16" if content.startswith(UTF_16) else "utf-8-sig"
     try:
@@ -42,51 +45,51 @@ def decoded(content: bytes) -> str:
 
 
 def misread(text: str, error: ValueError) -> str:
-    """Return what Python's TOML parser complains of, and what to do where we know.
+    """Return the error of Python's TOML parser, with a hint where one is known.
 
-    It reads TOML 1.0; manifests are read by one that knows 1.1.
+    That parser reads TOML 1.0; manifests are read by one that supports 1.1.
     """
-    said = str(error)
-    found = PLACE.search(said)
-    if found is None:
-        return said
-    line, column = int(found[1]), int(found[2])
-    if "key part" in said and _sign(text, line, column) in {"", "}"}:
-        return (
-            f"{said}; write what is in braces on one line, without a comma at its end"
-        )
-    return said + lookalike(text, line, column)
+    message = str(error)
+    position = PLACE.search(message)
+    if position is None:
+        return message
+    line, column = int(position[1]), int(position[2])
+    if "key part" in message and _character_at(text, line, column) in {"", "}"}:
+        return f"{message}; write an inline table on one line, without a trailing comma"
+    return message + lookalike(text, line, column)
 
 
 def lookalike(text: str, line: int, column: int) -> str:
-    """Return what to do about a sign that was copied along, "" for any other.
+    """Return a hint for a stray character from copy and paste, else "".
 
-    Web pages and letters have blanks and quotes of their own.
+    Web pages and documents use typographic spaces and quotes.
     """
-    sign = _sign(text, line, column)
-    if sign == "`":
-        return "; leave out the marks of the code block"
-    if sign.isascii():
+    character = _character_at(text, line, column)
+    if character == "`":
+        return "; remove the backticks of the code block"
+    if character.isascii():
         return ""
-    return f"; {sign!r} (U+{ord(sign):04X}) only looks right there: type it anew"
+    return (
+        f"; {character!r} (U+{ord(character):04X}) is a lookalike character: retype it"
+    )
 
 
-def _sign(text: str, line: int, column: int) -> str:
-    """Return the character at a place, "" at the end of its line."""
+def _character_at(text: str, line: int, column: int) -> str:
+    """Return the character at a position, or "" at the end of the line."""
     return "".join(text.split("\n")[line - 1 : line])[column - 1 : column]
 
 
 def plain(text: str) -> str:
-    """Return one line of as many characters, with a mark for each that might act."""
+    """Replace each unprintable character with U+FFFD, keeping the length."""
     if text.isprintable():
         return text
     return "".join(each if each.isprintable() else INSTEAD for each in text)
 
 
 def printed(text: str) -> str:
-    """Return a line as a program meant it for people: no colours, and plain.
+    """Strip escape sequences and unprintable characters from a line of output.
 
-    The one way for logs and last lines, on a device and at a terminal.
+    All log lines pass through this, on the device and in the operator's terminal.
     """
     if text.isprintable():
         return text
@@ -95,33 +98,33 @@ def printed(text: str) -> str:
 
 
 def line(text: str, at_most: int = LONG) -> str:
-    """Return one line of printable text, with single blanks, cut where it is long.
+    """Collapse text to one printable line of at most ``at_most`` characters.
 
-    Rows of blanks go as well: on a terminal they reach the next line.
+    Runs of spaces are collapsed too, because a terminal would wrap them to a new line.
     """
-    start = text[: 4 * at_most]  # nobody counts the words of a megabyte
+    start = text[: 4 * at_most]  # avoids splitting a megabyte of text
     shown = "".join(each if each.isprintable() else " " for each in start)
     words = " ".join(shown.split())
     return words if len(words) <= at_most else words[: at_most - 1] + MORE
 
 
 def few(texts: Iterable[str], at_most: int = FEW, joint: str = ", ") -> str:
-    """Return the first of them as a list, and how many more there are, if not one."""
-    found = list(texts)
-    more = len(found) - at_most
+    """Join the first items and add "and N more", unless only one would be left out."""
+    items = list(texts)
+    more = len(items) - at_most
     if more <= 1:
-        return joint.join(found)
-    return f"{joint.join(found[:at_most])}{joint.rstrip(', ')} and {more} more"
+        return joint.join(items)
+    return f"{joint.join(items[:at_most])}{joint.rstrip(', ')} and {more} more"
 
 
-def counted(count: int, what: str) -> str:
-    """Return a number of things as people say it: ``1 device``, ``2 devices``."""
-    return f"{count} {what}" if count == 1 else f"{count} {what}s"
+def counted(count: int, noun: str) -> str:
+    """Return a count with its noun: ``1 device``, ``2 devices``."""
+    return f"{count} {noun}" if count == 1 else f"{count} {noun}s"
 
 
 def nearest(word: str, known: Iterable[str], cutoff: float = 0.6) -> str:
-    """Return the known word that was probably meant, "" for none."""
-    import difflib  # noqa: PLC0415 - only who made a mistake pays for it
+    """Return the known word closest to a misspelt one, or ""."""
+    import difflib  # noqa: PLC0415 - only needed after a typo
 
-    found = difflib.get_close_matches(word, list(known), n=1, cutoff=cutoff)
-    return found[0] if found else ""
+    matches = difflib.get_close_matches(word, list(known), n=1, cutoff=cutoff)
+    return matches[0] if matches else ""

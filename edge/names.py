@@ -1,9 +1,9 @@
-"""The names people and devices carry, and how they are spelled.
+"""Name types and validation for fleets, sites, nodes, deployments and replica slots.
 
-One alphabet (``[a-z0-9-]``, DNS label rules) for fleets, sites, nodes, deployments and
-workloads: such a name is a topic level, a certificate CN, a container name and a
-host name without any escaping. The hub's and operators' identities lie outside it
-(`HUB_IDENTITY` has a capital letter), so no device can ever be issued one of them.
+Fleets, sites, nodes, deployments and workloads share one alphabet (``[a-z0-9-]``, DNS
+label rules), so a name works unescaped as an MQTT topic level, certificate CN,
+container name and host name. The identities of the hub and of operators lie outside
+that alphabet (`HUB_IDENTITY` has a capital letter), so no device can be issued one.
 """
 
 import re
@@ -19,13 +19,13 @@ WorkloadName = NewType("WorkloadName", str)
 DeviceId = NewType("DeviceId", str)
 Slot = NewType("Slot", str)
 
-# How the same rules stand in the shape of a document, for the strict decoder.
+# The same rules as type annotations, for the strict document decoder.
 Name = Annotated[str, Meta(pattern=r"\A[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?\Z")]
 KEY_SPELLING = r"[A-Za-z0-9_-]{42}[AEIMQUYcgkosw048]"
 """32 bytes in unpadded base64url; 43 digits hold two bits more, which must be zero."""
 KeyText = Annotated[str, Meta(pattern=rf"\A{KEY_SPELLING}\Z")]
 Digest = Annotated[str, Meta(pattern=r"\Asha256:[0-9a-f]{64}\Z")]
-# ``.``, ``@`` and ``~`` stand before a number, a device's name and a site's.
+# ``.`` precedes a replica number, ``@`` a device name and ``~`` a site name.
 SlotName = Annotated[
     str,
     Meta(
@@ -34,14 +34,14 @@ SlotName = Annotated[
 ]
 HOST_SPELLING = r"\A[A-Za-z0-9.:_-]*\Z"
 HostText = Annotated[str, Meta(pattern=HOST_SPELLING, max_length=253)]
-"""A host's name or address, and no word more: it stands in settings of programs."""
+"""A bare host name or address, safe to write into configuration files."""
 ServiceName = Annotated[
     str,
     Meta(
         pattern=r"\A[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?/[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?\Z"
     ),
 ]
-"""A workload as other deployments call it: ``shop/db``."""
+"""A workload's service name, as other deployments use it: ``shop/db``."""
 Text = Annotated[str, Meta(max_length=4096)]
 Short = Annotated[str, Meta(max_length=256)]
 Labels = Annotated[dict[Short, Short], Meta(max_length=64)]
@@ -63,7 +63,7 @@ SLOT = re.compile(
 
 
 NO_DEVICE = frozenset({HUB_IDENTITY.lower()})
-"""Names that no device can take: some brokers take ``hub`` and ``Hub`` for the same."""
+"""Reserved device names: some brokers treat ``hub`` and ``Hub`` as the same client."""
 
 
 def is_name(text: str) -> bool:
@@ -72,7 +72,7 @@ def is_name(text: str) -> bool:
 
 
 def is_label(key: str, value: str) -> bool:
-    """Return whether a label may be carried; ``fact.`` keys are the device's own."""
+    """Return whether a label is valid; ``fact.`` keys are reserved for the device."""
     if key.startswith(FACT_PREFIX):
         return False
     return bool(LABEL_KEY.fullmatch(key) and LABEL_VALUE.fullmatch(value))
@@ -89,36 +89,36 @@ def node_slot(deployment: str, workload: str, node: str) -> Slot:
 
 
 def site_slot(deployment: str, workload: str, site: str) -> Slot:
-    """Return the slot of a workload that a site has one of: ``iot/broker~shop-7``."""
+    """Return the slot of a one-per-site workload: ``iot/broker~shop-7``."""
     return Slot(f"{deployment}/{workload}~{site}")
 
 
 def deployment_of(slot: str) -> str:
-    """Return whose slot it is."""
+    """Return the name of the deployment that a replica slot belongs to."""
     return slot.partition("/")[0]
 
 
 def replica_of(slot: str) -> str:
-    """Return the part people say: ``web.2``, ``reader@n1`` or ``broker~shop-7``."""
+    """Return a slot's replica name: ``web.2``, ``reader@n1`` or ``broker~shop-7``."""
     return slot.partition("/")[2]
 
 
 def workload_of(slot: str) -> str:
-    """Return which workload of its deployment a slot belongs to."""
+    """Return the name of the workload that a replica slot belongs to."""
     return parts_of(slot)[0]
 
 
 def parts_of(slot: str) -> tuple[str, str, str]:
-    """Return its workload, its mark, and what follows that: ``web``, ``.``, ``2``."""
+    """Split a slot into workload, separator and suffix: ``web``, ``.``, ``2``."""
     replica = replica_of(slot)
-    for mark in ".@~":
-        workload, found, place = replica.partition(mark)
-        if found:
-            return workload, mark, place
+    for separator in ".@~":
+        workload, matched, suffix = replica.partition(separator)
+        if matched:
+            return workload, separator, suffix
     return replica, "", ""
 
 
 def slot_order(slot: str) -> tuple[str, int, str]:
-    """Return what sorts ``web.10`` behind ``web.2``."""
+    """Return a sort key that puts ``web.10`` after ``web.2``."""
     stem, _, index = slot.rpartition(".")
     return (stem, int(index), "") if index.isdigit() else (slot, 0, slot)

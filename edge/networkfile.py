@@ -1,8 +1,8 @@
-"""``network.toml`` of a device's card: what a person may say about its network.
+"""Parser for ``network.toml``, the network settings on a device's boot medium.
 
-Read by a device at every boot and checked by ``edgectl`` before it is written to a
-card. Every table and field is optional; what is not said is DHCP with link-local
-addresses beside it, which needs no file at all.
+A device reads the file at every boot, and ``edgectl`` validates it before writing it to
+a card. Every table and field is optional. The default is DHCP plus link-local
+addresses, which needs no file at all.
 """
 
 import re
@@ -25,23 +25,26 @@ REGISTRY = re.compile(
 )
 PORT_MAX = 65535
 INTERFACE = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,14}")
-"""A card's name as Linux has it (IFNAMSIZ), without networkd's patterns."""
+"""A Linux interface name (IFNAMSIZ), without networkd's wildcards."""
 PREFIX = re.compile(r"[^/]+/[0-9]{1,3}")
-"""An address and how many bits its network has: networkd knows no netmasks."""
+"""An address with a prefix length; networkd does not accept netmasks."""
 SCOPE = "%"
-"""Begins a card's name in an address such as ``fe80::1%eth0``. Python takes anything
-behind it, line ends included, and what is read here becomes lines of other files."""
+"""Precedes the interface in an address such as ``fe80::1%eth0``.
+
+Python accepts anything after it, even line breaks, and these values are written into
+other files.
+"""
 SSID_MAX = 32
-"""Bytes of a network's name (IEEE 802.11)."""
+"""Maximum length of a Wi-Fi network name, in bytes (IEEE 802.11)."""
 PASSWORD = re.compile(r"[ -~]{8,63}")
-"""What WPA2 takes for a passphrase (IEEE 802.11, annex J.4)."""
+"""A valid WPA2 passphrase (IEEE 802.11, annex J.4)."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Ethernet:
-    """A fixed address for the cable; ``address`` with its prefix: 192.168.1.20/24.
+    """Static Ethernet settings; ``address`` includes the prefix: 192.168.1.20/24.
 
-    ``interface`` is the card it is for, "" where there is only one.
+    ``interface`` names the network interface, and is "" if there is only one.
     """
 
     address: str
@@ -60,22 +63,21 @@ class Wifi:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class NetworkFile:
-    """What a network file says; the empty one is what no file at all says."""
+    """The parsed ``network.toml``; the defaults equal having no file."""
 
     hostname: str = ""
     ntp: tuple[str, ...] = ()
     insecure_registries: tuple[str, ...] = ()
-    """Registries on the device's own LAN that are asked without TLS."""
+    """Registries on the device's LAN that are accessed without TLS."""
     ethernet: Ethernet | None = None
     wifi: tuple[Wifi, ...] = ()
 
 
 def parse(text: str) -> NetworkFile:
-    """Return what the file says.
+    """Parse and validate ``network.toml``.
 
-    Raises:
-        ConfigError: it is too long, no TOML, or a field is unknown or cannot be used;
-            names the field and what it may be.
+    Raises `ConfigError`, naming the field and its valid values, if the file is too
+    large or not TOML, or if a field is unknown or invalid.
     """
     if len(text.encode(errors="replace")) > FILE_MAX:
         raise _unusable("file", f"larger than {FILE_MAX} bytes")
@@ -85,7 +87,9 @@ def parse(text: str) -> NetworkFile:
         raise _unusable("file", f"damaged ({misread(text, error)})") from error
     except RecursionError as error:
         raise _unusable("file", f"damaged ({error})") from error
-    _known(table, "", "hostname", "ntp", "insecure_registries", "ethernet", "wifi")
+    _reject_unknown(
+        table, "", "hostname", "ntp", "insecure_registries", "ethernet", "wifi"
+    )
     return NetworkFile(
         hostname=_hostname(table),
         ntp=_list(table, "ntp", _is_server, "servers: names or addresses"),
@@ -106,14 +110,14 @@ def _hostname(table: Mapping[str, Any]) -> str:
 
 def _ethernet(value: object) -> Ethernet:
     table = _table(value, "ethernet")
-    _known(table, "ethernet.", "address", "gateway", "dns", "interface")
+    _reject_unknown(table, "ethernet.", "address", "gateway", "dns", "interface")
     address = table.get("address")
-    if not _is_interface(address):
+    if not _is_cidr(address):
         raise _unusable("ethernet.address", f"{address!r}; write 192.168.1.20/24")
     gateway = table.get("gateway", "")
     if gateway != "" and not _is_address(gateway):
         raise _unusable("ethernet.gateway", f"{gateway!r}; write an address")
-    dns = _list(table, "dns", _is_address, "addresses", place="ethernet.")
+    dns = _list(table, "dns", _is_address, "addresses", prefix="ethernet.")
     return Ethernet(
         address=str(address),
         gateway=str(gateway),
@@ -125,7 +129,7 @@ def _ethernet(value: object) -> Ethernet:
 def _interface(value: object) -> str:
     if value == "" or (isinstance(value, str) and INTERFACE.fullmatch(value)):
         return value
-    raise _unusable("ethernet.interface", f"{value!r}; write a card's name: eth0")
+    raise _unusable("ethernet.interface", f"{value!r}; write an interface name: eth0")
 
 
 def _wifis(value: object) -> tuple[Wifi, ...]:
@@ -135,32 +139,32 @@ def _wifis(value: object) -> tuple[Wifi, ...]:
 
 
 def _wifi(table: Mapping[str, Any]) -> Wifi:
-    _known(table, "wifi.", "ssid", "password")
+    _reject_unknown(table, "wifi.", "ssid", "password")
     ssid, password = table.get("ssid"), table.get("password", "")
     is_text = isinstance(ssid, str) and ssid.isprintable()
     if not is_text or not 0 < len(str(ssid).encode()) <= SSID_MAX:
-        raise _unusable("wifi.ssid", f"{ssid!r}; it has 1 to {SSID_MAX} bytes")
-    is_word = isinstance(password, str) and PASSWORD.fullmatch(password)
-    if password != "" and not is_word:
-        raise _unusable("wifi.password", "it has 8 to 63 ASCII characters")
+        raise _unusable("wifi.ssid", f"{ssid!r}; it must have 1 to {SSID_MAX} bytes")
+    is_passphrase = isinstance(password, str) and PASSWORD.fullmatch(password)
+    if password != "" and not is_passphrase:
+        raise _unusable("wifi.password", "it must have 8 to 63 ASCII characters")
     return Wifi(ssid=str(ssid), password=str(password))
 
 
 def _list(
     table: Mapping[str, Any],
     key: str,
-    is_good: Callable[[object], bool],
+    is_valid: Callable[[object], bool],
     kind: str,
     *,
-    place: str = "",
+    prefix: str = "",
 ) -> tuple[str, ...]:
     value = table.get(key, [])
     if not isinstance(value, list) or len(value) > LIST_MAX:
-        raise _unusable(place + key, f"write a list of up to {LIST_MAX} {kind}")
-    for each in value:
-        if not is_good(each):
-            raise _unusable(place + key, f"{each!r}; these are {kind}")
-    return tuple(str(each) for each in value)
+        raise _unusable(prefix + key, f"write a list of up to {LIST_MAX} {kind}")
+    for item in value:
+        if not is_valid(item):
+            raise _unusable(prefix + key, f"{item!r}; expected {kind}")
+    return tuple(str(item) for item in value)
 
 
 def _is_server(value: object) -> bool:
@@ -170,20 +174,20 @@ def _is_server(value: object) -> bool:
 
 
 def _is_registry(value: object) -> bool:
-    found = REGISTRY.fullmatch(value) if isinstance(value, str) else None
-    return found is not None and 0 < int(found["port"] or 1) <= PORT_MAX
+    match = REGISTRY.fullmatch(value) if isinstance(value, str) else None
+    return match is not None and 0 < int(match["port"] or 1) <= PORT_MAX
 
 
 def _is_address(value: object) -> bool:
-    return isinstance(value, str) and _can(ip_address, value)
+    return isinstance(value, str) and _is_parsable(ip_address, value)
 
 
-def _is_interface(value: object) -> bool:
-    is_long = isinstance(value, str) and PREFIX.fullmatch(value) is not None
-    return is_long and _can(ip_interface, str(value))
+def _is_cidr(value: object) -> bool:
+    has_prefix = isinstance(value, str) and PREFIX.fullmatch(value) is not None
+    return has_prefix and _is_parsable(ip_interface, str(value))
 
 
-def _can(read: Callable[[str], object], value: str) -> bool:
+def _is_parsable(read: Callable[[str], object], value: str) -> bool:
     try:
         read(value)
     except ValueError:
@@ -191,17 +195,19 @@ def _can(read: Callable[[str], object], value: str) -> bool:
     return SCOPE not in value
 
 
-def _table(value: object, place: str) -> Mapping[str, Any]:
+def _table(value: object, key: str) -> Mapping[str, Any]:
     if not isinstance(value, dict):
-        raise _unusable(place, "write a table")
+        raise _unusable(key, "write a table")
     return value
 
 
-def _known(table: Mapping[str, Any], place: str, *fields: str) -> None:
+def _reject_unknown(table: Mapping[str, Any], prefix: str, *fields: str) -> None:
     if unknown := sorted(table.keys() - set(fields)):
         known = ", ".join(fields)
-        raise _unusable(f"{place}{unknown[0]}", f"unknown field; known are {known}")
+        raise _unusable(
+            f"{prefix}{unknown[0]}", f"unknown field; expected one of {known}"
+        )
 
 
-def _unusable(place: str, problem: str) -> ConfigError:
-    return ConfigError(f"cannot use network.toml: {place}: {problem}")
+def _unusable(key: str, problem: str) -> ConfigError:
+    return ConfigError(f"cannot use network.toml: {key}: {problem}")

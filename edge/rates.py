@@ -1,6 +1,6 @@
-"""A token bucket: so many at once, so many a second afterwards.
+"""Rate limiting with a token bucket.
 
-``now`` is monotonic, in seconds; a clock that goes back gives nothing.
+``now`` is monotonic time in seconds; a clock that goes backwards adds no tokens.
 """
 
 from dataclasses import dataclass, field
@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Rate:
-    """How much one sender may: ``burst`` at once, then ``per_second``."""
+    """A rate limit: ``burst`` tokens at once, refilled at ``per_second``."""
 
     burst: float
     per_second: float
@@ -16,14 +16,14 @@ class Rate:
 
 @dataclass(slots=True)
 class Bucket:
-    """What one sender may still do; full at first."""
+    """The tokens that one sender has left; it starts full."""
 
     rate: Rate
     tokens: float = field(init=False)
     filled_at: float = 0.0
 
     def __post_init__(self) -> None:
-        """Fill it."""
+        """Start with a full bucket."""
         self.tokens = self.rate.burst
 
     def take(self, now: float) -> bool:
@@ -37,5 +37,5 @@ class Bucket:
         return True
 
     def give_back(self) -> None:
-        """Return a token that was taken for something that turned out welcome."""
+        """Put back a token that was spent on what turned out to be legitimate."""
         self.tokens = min(self.rate.burst, self.tokens + 1.0)

@@ -1,7 +1,7 @@
-"""Text for operators that passes through the hub: locked once, the key for each reader.
+"""Text encrypted for operators: encrypted once, with the key sealed to each reader.
 
-What a failing workload printed may hold anything. The device that saw it fail seals it
-to the operators' sealing keys; hub, broker and backups carry a box they cannot open.
+The output of a failing workload may contain anything. The device encrypts it to the
+operators' sealing keys, so the hub, the broker and backups cannot read it.
 """
 
 from collections.abc import Iterable
@@ -12,32 +12,32 @@ from edge.model import SealedText
 
 
 def seal(text: str, readers: Iterable[str]) -> SealedText | None:
-    """Return text that the owners of these sealing keys can read.
+    """Encrypt text for the owners of the given sealing keys.
 
-    None when there is nothing to read, or nobody who may.
+    Returns None if the text is empty or there is no valid reader.
     """
-    publics = sorted(each for each in set(readers) if sealing.can_seal(each))
-    if not text or not publics:
+    public_keys = sorted(each for each in set(readers) if sealing.can_seal(each))
+    if not text or not public_keys:
         return None
     key = sealing.new_key()
     return SealedText(
         box=sealing.to_text(sealing.lock(key, text.encode())),
-        keys={each: sealing.to_text(sealing.seal(each, key)) for each in publics},
+        keys={each: sealing.to_text(sealing.seal(each, key)) for each in public_keys},
     )
 
 
 def read(sealed: SealedText, public: str, opener: sealing.Opener) -> str:
-    """Return the text; ``public`` is the reader's sealing key.
+    """Decrypt sealed text; ``public`` is the reader's sealing key.
 
-    Raises `TrustError` when it was not sealed to this key, or is damaged.
+    Raises `TrustError` if the text was not sealed to this key, or is damaged.
     """
     if public not in sealed.keys:
-        problem = "cannot read what was sealed to other operators"
+        problem = "cannot decrypt text that was sealed to other operators"
         raise TrustError("not-sealed-to-us", problem)
     try:
         key = opener.open(sealing.from_text(sealed.keys[public]))
         content = sealing.unlock(key, sealing.from_text(sealed.box))
     except ValueError as error:
-        problem = "cannot read a sealed text: it is spelled wrong"
+        problem = "cannot read a sealed text: invalid encoding"
         raise TrustError("malformed", problem) from error
     return content.decode("utf-8", "replace")

@@ -1,8 +1,8 @@
-"""Sign, verify, seal and open bytes; the only home of libsodium on a device.
+"""Signing and encryption: the only module that uses libsodium on a device.
 
-Keys travel as unpadded base64url text. Signatures are Ed25519, sealed boxes are
-libsodium's X25519 sealed boxes (anonymous sender: who wrote it is said by the signed
-document inside, never by the box).
+Keys are transmitted as unpadded base64url. Signatures are Ed25519. To seal is to
+encrypt to a public key with libsodium's X25519 sealed boxes. Their sender is anonymous:
+the signed document inside identifies the author, never the box.
 """
 
 import binascii
@@ -17,48 +17,48 @@ from edge.names import KEY_SPELLING
 
 SEED_BYTES = 32
 KEY_TEXT = re.compile(KEY_SPELLING)
-_TO_PLAIN = bytes.maketrans(b"-_", b"+/")
-_FROM_PLAIN = bytes.maketrans(b"+/", b"-_")
+_FROM_URL_SAFE = bytes.maketrans(b"-_", b"+/")
+_TO_URL_SAFE = bytes.maketrans(b"+/", b"-_")
 _ANY_SCALAR = bytes(range(SEED_BYTES))
 
 
 def to_text(data: bytes) -> str:
     """Return bytes as unpadded base64url."""
-    return _spelled(data).decode()
+    return _base64url(data).decode()
 
 
 def from_text(text: str) -> bytes:
-    """Return the bytes of unpadded base64url; raise ValueError unless exact."""
+    """Decode unpadded base64url; raise ValueError unless it is canonical."""
     given = text.encode("ascii")
     padding = b"=" * (-len(given) % 4)
-    data = binascii.a2b_base64(given.translate(_TO_PLAIN) + padding)
-    # The decoder passes over what it does not know, so look at it from the other end.
-    if _spelled(data) != given:
-        raise binascii.Error("not in its one regular spelling")
+    data = binascii.a2b_base64(given.translate(_FROM_URL_SAFE) + padding)
+    # The decoder skips invalid characters, so re-encode and compare.
+    if _base64url(data) != given:
+        raise binascii.Error("not canonical base64url")
     return data
 
 
-def _spelled(data: bytes) -> bytes:
+def _base64url(data: bytes) -> bytes:
     plain = binascii.b2a_base64(data, newline=False)
-    return plain.rstrip(b"=").translate(_FROM_PLAIN)
+    return plain.rstrip(b"=").translate(_TO_URL_SAFE)
 
 
 class Signer(Protocol):
-    """Whatever signs with an Ed25519 key: the key itself, or an agent that has it."""
+    """Signs with an Ed25519 key: the key itself, or an agent that holds it."""
 
     @property
     def public(self) -> str:
-        """Return the public half."""
+        """Return the public key."""
 
     def sign(self, message: bytes) -> bytes:
         """Return the detached signature, 64 bytes."""
 
 
 class Opener(Protocol):
-    """Whatever opens boxes sealed to an X25519 key."""
+    """Decrypts boxes that were sealed to an X25519 key."""
 
     def open(self, box: bytes) -> bytes:
-        """Return what was sealed to this key; raise `TrustError` if it was not."""
+        """Decrypt a sealed box; raise `TrustError` if it is for another key."""
 
 
 class SigningKey:
@@ -79,13 +79,13 @@ class SigningKey:
         return sodium.crypto_sign(message, self._secret)[: sodium.crypto_sign_BYTES]
 
     def open(self, box: bytes) -> bytes:
-        """Return what was sealed to `exchange_of` this key; raise `TrustError` else."""
+        """Decrypt a box sealed to `exchange_of` this key, or raise `TrustError`."""
         private = sodium.crypto_sign_ed25519_sk_to_curve25519(self._secret)
-        return _opened(box, sodium.crypto_scalarmult_base(private), private)
+        return _open_sealed_box(box, sodium.crypto_scalarmult_base(private), private)
 
 
 class OpeningKey:
-    """An X25519 private key, made from its 32-byte seed, that opens sealed boxes."""
+    """An X25519 private key that decrypts sealed boxes, made from a 32-byte seed."""
 
     def __init__(self, seed: bytes) -> None:
         """Expand the seed once."""
@@ -99,27 +99,27 @@ class OpeningKey:
         return f"OpeningKey({self.public})"
 
     def open(self, box: bytes) -> bytes:
-        """Return what was sealed to this key; raise `TrustError` if it was not."""
-        return _opened(box, self._public, self._secret)
+        """Decrypt a sealed box; raise `TrustError` if it is for another key."""
+        return _open_sealed_box(box, self._public, self._secret)
 
 
 class PairKey:
-    """The key that two X25519 owners share; either seals for the other with it."""
+    """The shared key of two X25519 key pairs, for encryption in both directions."""
 
     def __init__(self, private: bytes, public: str) -> None:
-        """Agree once; raise `TrustError` for a key that keeps no secret."""
+        """Derive the shared key; raise `TrustError` for an invalid or weak key."""
         try:
             self._key = sodium.crypto_box_beforenm(from_text(public), private)
         except (CryptoError, ValueError, TypeError) as error:
-            problem = f"cannot agree with {public[:64]!r}: it is no key that keeps one"
+            problem = f"cannot exchange keys with {public[:64]!r}: invalid or weak key"
             raise TrustError("malformed", problem) from error
 
     def seal(self, nonce: bytes, content: bytes) -> bytes:
-        """Return the box, 16 bytes longer; a nonce of 24 bytes is used only once."""
+        """Encrypt, adding 16 bytes; never use a 24-byte nonce twice."""
         return sodium.crypto_box_easy_afternm(content, nonce, self._key)
 
     def open(self, nonce: bytes, box: bytes) -> bytes | None:
-        """Return what the other one sealed, None for anything else."""
+        """Decrypt a box from the peer; return None if it is not authentic."""
         try:
             return sodium.crypto_box_open_easy_afternm(box, nonce, self._key)
         except (CryptoError, ValueError, TypeError):
@@ -137,26 +137,26 @@ def exchange_public(private: bytes) -> str:
 
 
 def exchange_of(public: str) -> str:
-    """Return the X25519 key of whoever signs with an Ed25519 key (RFC 7748, 4.1).
+    """Convert an Ed25519 public key to its X25519 key (RFC 7748, 4.1).
 
-    Raises `TrustError` for what is no such key.
+    Raises `TrustError` for an invalid key.
     """
     try:
         return to_text(sodium.crypto_sign_ed25519_pk_to_curve25519(from_text(public)))
     except (CryptoError, TypeError, ValueError, RuntimeError) as error:
-        problem = f"cannot seal to {public[:64]!r}: it is no signing key"
+        problem = f"cannot seal to {public[:64]!r}: not a valid signing key"
         raise TrustError("malformed", problem) from error
 
 
 def is_key(text: str) -> bool:
-    """Return whether ``text`` is the regular spelling of a 32-byte public key."""
+    """Return whether ``text`` is a 32-byte public key in canonical base64url."""
     return KEY_TEXT.fullmatch(text) is not None
 
 
 def can_seal(public: str) -> bool:
-    """Return whether sealing to an X25519 key keeps a secret.
+    """Return whether an X25519 public key is safe to encrypt to.
 
-    A few points (of low order) give everyone the same shared secret: RFC 7748, 6.1.
+    A few low-order points give everyone the same shared secret: RFC 7748, 6.1.
     """
     if not is_key(public):
         return False
@@ -168,7 +168,7 @@ def can_seal(public: str) -> bool:
 
 
 def is_signed(public: str, message: bytes, signature: str) -> bool:
-    """Return whether ``signature`` (base64url) over ``message`` holds under the key."""
+    """Return whether ``signature`` (base64url) over ``message`` is valid."""
     try:
         signed = from_text(signature) + message
         if not is_key(public) or len(signed) != len(message) + sodium.crypto_sign_BYTES:
@@ -180,13 +180,13 @@ def is_signed(public: str, message: bytes, signature: str) -> bool:
 
 
 def lock(key: bytes, content: bytes) -> bytes:
-    """Return ``content`` in a box that a key of 32 bytes opens, nonce in front."""
+    """Encrypt ``content`` with a 32-byte symmetric key; the nonce is prepended."""
     nonce = sodium.randombytes(sodium.crypto_secretbox_NONCEBYTES)
     return nonce + sodium.crypto_secretbox(content, nonce, key)
 
 
 def unlock(key: bytes, box: bytes) -> bytes:
-    """Return what was locked with a key; raise `TrustError` if it was not."""
+    """Decrypt the output of `lock`; raise `TrustError` for a wrong key."""
     nonce, rest = (
         box[: sodium.crypto_secretbox_NONCEBYTES],
         box[sodium.crypto_secretbox_NONCEBYTES :],
@@ -194,7 +194,7 @@ def unlock(key: bytes, box: bytes) -> bytes:
     try:
         return sodium.crypto_secretbox_open(rest, nonce, key)
     except (CryptoError, TypeError, ValueError) as error:
-        problem = "cannot open a box: it was not locked with this key"
+        problem = "cannot decrypt: wrong key or damaged data"
         raise TrustError("malformed", problem) from error
 
 
@@ -204,15 +204,15 @@ def new_key() -> bytes:
 
 
 def seal(public: str, content: bytes) -> bytes:
-    """Return ``content`` sealed to the X25519 key; raise `TrustError` for a bad one."""
+    """Encrypt ``content`` to an X25519 public key; raise `TrustError` if invalid."""
     try:
         return sodium.crypto_box_seal(content, from_text(public))
     except (CryptoError, ValueError, TypeError) as error:
-        problem = f"cannot seal to {public[:64]!r}: it is no key that keeps a secret"
+        problem = f"cannot seal to {public[:64]!r}: invalid or weak key"
         raise TrustError("malformed", problem) from error
 
 
-def _opened(box: bytes, public: bytes, private: bytes) -> bytes:
+def _open_sealed_box(box: bytes, public: bytes, private: bytes) -> bytes:
     try:
         return sodium.crypto_box_seal_open(box, public, private)
     except (CryptoError, TypeError, ValueError) as error:

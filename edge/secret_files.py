@@ -29,7 +29,8 @@ def readable_paths(workload: Workload) -> frozenset[str]:
 def needs_feature(workload: Workload) -> tuple[str, ...]:
     """Return the secret files that cannot work if their whole folder is mounted.
 
-    Devices without `FEATURE` always mount the folder, and so do virtual machines.
+    Devices without `SECRET_FILES_FEATURE` always mount the folder, and so do virtual
+    machines.
     """
     if workload.disk:
         return ()

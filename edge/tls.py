@@ -1,17 +1,15 @@
-"""TLS for devices: contexts, key files and whose clock decides.
+"""TLS contexts, in-memory keys and certificate validity checks for devices.
 
-Rules:
+* Only TLS 1.3 is allowed. OpenSSL verifies the chain and the host name (an address must
+  be an IP SAN) in strict mode, so a device's certificate cannot pose as a server's.
+* OpenSSL does not check dates, because boards without a clock boot in 1970.
+  `check_validity` checks them against max(clock, floor) instead; callers run it on
+  every connection before they send any data.
+* A device stores an Ed25519 seed, never a key file. The PEM is passed to OpenSSL
+  through an anonymous in-memory file.
 
-- TLS 1.3 or nothing. OpenSSL checks the chain and the host name (an address must be
-  an IP SAN), in strict mode, so the certificate of a device cannot pose as a server.
-- OpenSSL does not look at the time: boards without a clock boot in 1970.
-  `check_validity` judges against max(clock, floor) instead; callers run it on every
-  connection before they send a byte.
-- A device keeps an Ed25519 seed, never a key file: PEM reaches OpenSSL through an
-  anonymous file in memory.
-
-Nothing here imports ``cryptography``, which costs a device 10 MiB. What a device
-must know of its own certificate is read from the DER by hand (`validity`).
+This module does not import ``cryptography``, which costs a device 10 MiB. `validity`
+parses the dates of the device's own certificate from the DER by hand.
 """
 
 import base64
@@ -43,13 +41,13 @@ _MONTHS = (
     *("Jan", "Feb", "Mar", "Apr", "May", "Jun"),
     *("Jul", "Aug", "Sep", "Oct", "Nov", "Dec"),
 )
-"""As OpenSSL spells them."""
+"""Month names as OpenSSL prints them."""
 LONG_LENGTH = 0x80  # X.690 section 8.1.3.5: the length follows in so many bytes
 LENGTH_BYTES_MAX = 2  # enough for CERTIFICATE_MAX
 
 
 class Validity(msgspec.Struct, frozen=True, kw_only=True):
-    """When a certificate holds, in seconds since 1970."""
+    """A certificate's validity period, in seconds since the epoch."""
 
     not_before: float
     not_after: float
@@ -66,9 +64,9 @@ def ed25519_private_pem(seed: bytes) -> bytes:
 def client_context(
     ca_pem: bytes, cert_file: Path | str | None = None, key_file: Path | None = None
 ) -> ssl.SSLContext:
-    """Return a context that trusts ``ca_pem`` alone and never looks at the clock.
+    """Return a client context that trusts only ``ca_pem`` and ignores dates.
 
-    ``cert_file`` may hold the key as well. Raises `ConfigError` for unusable files.
+    ``cert_file`` may contain the key as well. Raises `ConfigError` for unusable files.
     """
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.minimum_version = ssl.TLSVersion.TLSv1_3
@@ -83,7 +81,7 @@ def client_context(
 
 
 def identified_context(ca_pem: bytes, certificate: bytes, key: bytes) -> ssl.SSLContext:
-    """Return a `client_context` whose PEM certificate and key were never a file."""
+    """Return a `client_context` for mutual TLS, from an in-memory PEM and key."""
     with _in_memory(certificate + b"\n" + key) as path:
         return client_context(ca_pem, path)
 
@@ -94,9 +92,9 @@ def device_context(ca_pem: bytes, certificate: bytes, seed: bytes) -> ssl.SSLCon
 
 
 def unverified_context() -> ssl.SSLContext:
-    """Return a context that believes anyone, to fetch what proves itself by signature.
+    """Return a context without certificate verification, to fetch signed data.
 
-    Only for the first trust document; send nothing secret through it.
+    Use it only for the first trust document, and send nothing secret through it.
     """
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.minimum_version = ssl.TLSVersion.TLSv1_3
@@ -106,10 +104,11 @@ def unverified_context() -> ssl.SSLContext:
 
 
 def pinned_context(certificate: bytes, expected: str) -> ssl.SSLContext:
-    """Return a context that trusts exactly this server certificate (DER), whatever CA.
+    """Return a context pinned to one server certificate (DER), regardless of its CA.
 
-    Raises `TrustError` unless `fingerprint` of it is ``expected`` (hex, colons and
-    capitals allowed): what a person compared, as in ``edgectl hub adopt``.
+    Raises `TrustError` unless the certificate's `fingerprint` is ``expected`` (hex;
+    colons and capitals allowed), which a person has compared, as in ``edgectl hub
+    adopt``.
     """
     actual = fingerprint(certificate)
     wanted = expected.replace(":", "").strip().lower()
@@ -130,9 +129,9 @@ def fingerprint(certificate: bytes) -> str:
 
 
 def peer_certificate(host: str, port: int, *, timeout: float) -> bytes:
-    """Return what a server shows, unverified, as DER; blocks up to ``timeout`` s.
+    """Fetch a server's certificate as DER, unverified, within ``timeout`` seconds.
 
-    Raises `Unreachable`. Give it to `pinned_context` with a fingerprint.
+    Raises `Unreachable`. Pass the result to `pinned_context` with a fingerprint.
     """
     try:
         return der(
@@ -144,30 +143,30 @@ def peer_certificate(host: str, port: int, *, timeout: float) -> bytes:
 
 
 def check_validity(peercert: Mapping[str, object], now: float, floor: float) -> None:
-    """Refuse a peer whose certificate does not hold at max(``now``, ``floor``).
+    """Reject a peer whose certificate is not valid at max(``now``, ``floor``).
 
-    ``peercert`` is what `ssl.SSLSocket.getpeercert` returns; ``floor`` the instant,
-    in seconds since 1970, that a signed document proved to have passed.
-    Raises `TrustError`, counted as certificate-early, -late or -unreadable.
+    ``peercert`` comes from `ssl.SSLSocket.getpeercert`. ``floor`` is a time, in seconds
+    since the epoch, that a signed document proves to have passed. Raises `TrustError`
+    with the reason certificate-early, -late or -unreadable.
     """
     moment = max(now, floor)
     try:
-        not_before = _told(str(peercert["notBefore"]))
-        not_after = _told(str(peercert["notAfter"]))
+        not_before = _parse_openssl_time(str(peercert["notBefore"]))
+        not_after = _parse_openssl_time(str(peercert["notAfter"]))
     except (KeyError, ValueError) as error:
         problem = "cannot trust the server: its certificate has no readable dates"
         raise TrustError("certificate-unreadable", problem) from error
     if moment < not_before:
-        raise _outside("early", "begins", not_before, moment)
+        raise _validity_error("early", "is not valid until", not_before, moment)
     if moment > not_after:
-        raise _outside("late", "ended", not_after, moment)
+        raise _validity_error("late", "expired at", not_after, moment)
 
 
 def validity(certificate: bytes) -> Validity:
-    """Return the dates in a PEM certificate; raise `WireError` if there are none.
+    """Return a PEM certificate's validity period; raise `WireError` if unreadable.
 
-    RFC 5280 section 4.1: the fifth field of the signed part, after version, serial
-    number, algorithm and issuer. The signature is not looked at.
+    It is the fifth field of the signed part, after version, serial number, algorithm
+    and issuer (RFC 5280 section 4.1). The signature is not verified.
     """
     if len(certificate) > CERTIFICATE_MAX:
         raise WireError(f"cannot read a certificate: over {CERTIFICATE_MAX} bytes")
@@ -176,7 +175,7 @@ def validity(certificate: bytes) -> Validity:
         body = _read(body, tag).rest
     first = _read(_read(body, SEQUENCE).value, *TIME_FORMATS)
     last = _read(first.rest, *TIME_FORMATS)
-    return Validity(not_before=_instant(first), not_after=_instant(last))
+    return Validity(not_before=_parse_der_time(first), not_after=_parse_der_time(last))
 
 
 def der(certificate: bytes) -> bytes:
@@ -188,7 +187,7 @@ def der(certificate: bytes) -> bytes:
 
 
 class _Element(NamedTuple):
-    """One tag-length-value of DER, and what follows it."""
+    """One DER tag-length-value element, and the bytes after it."""
 
     tag: int
     value: bytes
@@ -197,18 +196,18 @@ class _Element(NamedTuple):
 
 def _read(body: bytes, *tags: int) -> _Element:
     if len(body) < 2 or body[0] not in tags:  # noqa: PLR2004 - a tag and a length
-        raise WireError("cannot read a certificate: not the DER of RFC 5280")
+        raise WireError("cannot read a certificate: invalid DER (RFC 5280)")
     start, length = 2, body[1]
     if length >= LONG_LENGTH:
         start += min(length - LONG_LENGTH, LENGTH_BYTES_MAX)
         length = int.from_bytes(body[2:start])
     end = start + length
     if end > len(body):
-        raise WireError("cannot read a certificate: it is cut off")
+        raise WireError("cannot read a certificate: it is truncated")
     return _Element(body[0], body[start:end], body[end:])
 
 
-def _instant(element: _Element) -> float:
+def _parse_der_time(element: _Element) -> float:
     try:
         text = element.value.decode("ascii")
         moment = datetime.strptime(text, TIME_FORMATS[element.tag]).replace(tzinfo=UTC)
@@ -219,10 +218,10 @@ def _instant(element: _Element) -> float:
     return moment.timestamp()
 
 
-def _told(text: str) -> float:
-    """Return when ``Jan  5 09:34:43 2018 GMT`` is; raise ValueError for anything else.
+def _parse_openssl_time(text: str) -> float:
+    """Parse a time such as ``Jan  5 09:34:43 2018 GMT``; raise ValueError if invalid.
 
-    `ssl.cert_time_to_seconds` does the same, and loads calendars for it: 4 ms.
+    `ssl.cert_time_to_seconds` does the same, but takes 4 ms to import `calendar`.
     """
     month, day, clock, year, _ = text.split()
     hour, minute, second = map(int, clock.split(":"))
@@ -230,12 +229,13 @@ def _told(text: str) -> float:
     return datetime(*date, hour, minute, second, tzinfo=UTC).timestamp()
 
 
-def _outside(side: str, verb: str, edge: float, moment: float) -> TrustError:
+def _validity_error(side: str, verb: str, boundary: float, moment: float) -> TrustError:
     limit, clock = (
-        datetime.fromtimestamp(at, UTC).isoformat() for at in (edge, moment)
+        datetime.fromtimestamp(at, UTC).isoformat() for at in (boundary, moment)
     )
-    problem = f"cannot trust the server: its certificate {verb} {limit}, it is {clock}"
-    return TrustError(f"certificate-{side}", f"{problem} here; check this clock first")
+    problem = f"cannot trust the server: its certificate {verb} {limit}"
+    advice = f"the local time is {clock}; check this clock first"
+    return TrustError(f"certificate-{side}", f"{problem}, and {advice}")
 
 
 @contextmanager

@@ -1,136 +1,136 @@
-"""Every MQTT topic, built and parsed here only.
+"""Builds and parses all MQTT topics.
 
-``edge/v1/<fleet>/`` is the root; the major version of the protocol is in it.
-Retained topics hold state, the others carry events. A node comes before what is said of
-it, so that one filter finds all of a node.
+The root is ``edge/v1/<fleet>/``, which includes the protocol's major version. Retained
+topics hold state; the others carry events. The node name comes before the subject, so
+one filter matches all topics of a node.
 """
 
 from edge.names import DeploymentName, FleetName, NodeName, WorkloadName, is_name
 
 MAJOR = "edge/v1"
 HOME_ASSISTANT = "homeassistant"
-"""Where Home Assistant looks for devices of everybody."""
+"""The discovery prefix that Home Assistant subscribes to."""
 
 
 def root(fleet: FleetName) -> str:
-    """Return the part every topic of a fleet starts with, without a final slash."""
+    """Return the prefix of all topics of a fleet, without a trailing slash."""
     return f"{MAJOR}/{fleet}"
 
 
 def trust(fleet: FleetName) -> str:
-    """Return where the hub keeps the newest trust document."""
+    """Return the topic of the newest trust document."""
     return f"{root(fleet)}/fleet/trust"
 
 
 def revocation(fleet: FleetName) -> str:
-    """Return where the hub keeps the newest revocation."""
+    """Return the topic of the newest revocation list."""
     return f"{root(fleet)}/fleet/revocation"
 
 
 def beacon(fleet: FleetName) -> str:
-    """Return where the hub says that what it published is still fresh."""
+    """Return the topic of the hub's heartbeat, which confirms its data is current."""
     return f"{root(fleet)}/fleet/beacon"
 
 
 def reads(fleet: FleetName) -> str:
-    """Return where the hub says which schema number it reads."""
+    """Return the topic on which the hub announces the schema version it supports."""
     return f"{root(fleet)}/fleet/reads"
 
 
 def soon(fleet: FleetName) -> str:
-    """Return where the hub says that somebody begins to deploy something."""
+    """Return the topic on which the hub announces that a deploy is starting."""
     return f"{root(fleet)}/fleet/soon"
 
 
 def desired(fleet: FleetName, node: NodeName) -> str:
-    """Return where a node finds its assignment and the documents it lacks."""
+    """Return the topic of a node's assignment and the documents that it lacks."""
     return f"{root(fleet)}/nodes/{node}/desired"
 
 
 def plan(fleet: FleetName, node: NodeName) -> str:
-    """Return where a node finds its site's plan, and what that rests on."""
+    """Return the topic of a node's site plan and the documents it depends on."""
     return f"{root(fleet)}/nodes/{node}/plan"
 
 
 def wanted(fleet: FleetName, node: NodeName) -> str:
-    """Return where a node reads which streams the hub lost and asks it for."""
+    """Return the topic on which the hub requests lost documents from a node."""
     return f"{root(fleet)}/nodes/{node}/wanted"
 
 
 def documents(fleet: FleetName, node: NodeName) -> str:
-    """Return where a node hands in what the hub asked it for."""
+    """Return the topic on which a node submits the documents the hub requested."""
     return f"{root(fleet)}/nodes/{node}/documents"
 
 
 def mesh(fleet: FleetName, to: NodeName, sender: NodeName) -> str:
-    """Return where one node leaves mesh datagrams for another."""
+    """Return the topic that carries mesh datagrams from one node to another."""
     return f"{root(fleet)}/nodes/{to}/mesh/{sender}"
 
 
 def secrets(fleet: FleetName, node: NodeName) -> str:
-    """Return where a node finds the secrets sealed to it."""
+    """Return the topic of the secrets encrypted for a node."""
     return f"{root(fleet)}/nodes/{node}/secrets"
 
 
 def report(fleet: FleetName, node: NodeName) -> str:
-    """Return where a node says what it runs and holds."""
+    """Return the topic of a node's status report: its replicas and documents."""
     return f"{root(fleet)}/nodes/{node}/report"
 
 
 def status(fleet: FleetName, node: NodeName) -> str:
-    """Return where a node's last will says offline: a hint for dashboards."""
+    """Return the topic of a node's MQTT last will, an offline hint for dashboards."""
     return f"{root(fleet)}/nodes/{node}/status"
 
 
 def event(fleet: FleetName, node: NodeName) -> str:
-    """Return where a node tells what it decided and refused."""
+    """Return the topic on which a node publishes its events."""
     return f"{root(fleet)}/nodes/{node}/event"
 
 
 def telemetry_system(fleet: FleetName, node: NodeName) -> str:
-    """Return where a node's own figures go, as flat JSON."""
+    """Return the topic of a node's system metrics, as flat JSON."""
     return f"{root(fleet)}/nodes/{node}/telemetry/system"
 
 
 def alert(fleet: FleetName, identity: str) -> str:
-    """Return where the hub says what is wrong, an alert a topic."""
+    """Return the topic on which the hub publishes one alert."""
     return f"{root(fleet)}/alerts/{identity}"
 
 
 def telemetry_workload(
     fleet: FleetName, node: NodeName, deployment: DeploymentName, workload: WorkloadName
 ) -> str:
-    """Return where the figures of a workload on a node go, as flat JSON."""
+    """Return the topic of a workload's metrics on one node, as flat JSON."""
     return f"{root(fleet)}/nodes/{node}/telemetry/workload/{deployment}/{workload}"
 
 
 def telemetry_past(fleet: FleetName, node: NodeName) -> str:
-    """Return where a node tells what it measured while the hub was away."""
+    """Return the topic of metrics that a node buffered while the hub was offline."""
     return f"{root(fleet)}/nodes/{node}/telemetry/past"
 
 
 def versions(fleet: FleetName, node: NodeName) -> str:
-    """Return where Home Assistant finds which release a node runs, and the newest."""
+    """Return the topic of a node's current and newest release, for Home Assistant."""
     return f"{root(fleet)}/nodes/{node}/versions"
 
 
 def home_assistant(fleet: FleetName, node: NodeName) -> str:
-    """Return where Home Assistant looks for a node; not below our root."""
+    """Return a node's Home Assistant discovery topic, outside the fleet's root."""
     return f"{HOME_ASSISTANT}/device/{fleet}-{node}/config"
 
 
 def call(fleet: FleetName, node: NodeName) -> str:
-    """Return where the hub leaves what operators say to a node, sealed."""
+    """Return the topic of encrypted remote calls from operators to a node."""
     return f"{root(fleet)}/nodes/{node}/call"
 
 
 def answer(fleet: FleetName, node: NodeName) -> str:
-    """Return where a node answers operators, sealed."""
+    """Return the topic of a node's encrypted responses to remote calls."""
     return f"{root(fleet)}/nodes/{node}/answer"
 
 
 def for_node(fleet: FleetName, node: NodeName) -> tuple[str, ...]:
-    """Return what a node subscribes to."""
+    """Return the topic filters that a node subscribes to."""
     return (
         reads(fleet),
         trust(fleet),
@@ -147,19 +147,19 @@ def for_node(fleet: FleetName, node: NodeName) -> tuple[str, ...]:
 
 
 def for_hub(fleet: FleetName) -> tuple[str, ...]:
-    """Return what the hub subscribes to."""
+    """Return the topic filters that the hub subscribes to."""
     nodes = f"{root(fleet)}/nodes/+"
     leaves = ("report", "status", "event", "documents", "answer")
     return tuple(f"{nodes}/{leaf}" for leaf in leaves)
 
 
 def telemetry(fleet: FleetName) -> str:
-    """Return where all figures of all nodes are."""
+    """Return the topic filter that matches the metrics of all nodes."""
     return f"{root(fleet)}/nodes/+/telemetry/#"
 
 
 def parse_node(fleet: FleetName, topic: str) -> tuple[NodeName, str] | None:
-    """Return (node, last part) of a node's topic, None for anything else."""
+    """Split a node's topic into (node, suffix); return None for other topics."""
     prefix = f"{root(fleet)}/nodes/"
     if not topic.startswith(prefix):
         return None

@@ -212,7 +212,7 @@ def test_a_new_file_takes_nobody_s_place(tmp_path):
     (tmp_path / "file").write_bytes(b"kept")
     (tmp_path / "link").symlink_to(tmp_path / "nowhere")
     for name in ("file", "link"):
-        with pytest.raises(StoreError, match="there is one already"):
+        with pytest.raises(StoreError, match="it already exists"):
             files.create(tmp_path / name, b"x")
     assert (tmp_path / "file").read_bytes() == b"kept"
     assert sorted(each.name for each in tmp_path.iterdir()) == ["file", "link"]

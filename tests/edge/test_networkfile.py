@@ -56,7 +56,7 @@ def test_nothing_has_to_be_said():
 @pytest.mark.parametrize(
     ("text", "said"),
     [
-        ("hostnam = 'a'", "hostnam: unknown field; known are hostname"),
+        ("hostnam = 'a'", "hostnam: unknown field; expected one of hostname"),
         ("hostname = 'Not A Name'", "hostname: 'Not A Name'; a name is"),
         ("hostname = 7", "hostname: 7"),
         ("ntp = 'a'", "ntp: write a list"),
@@ -84,7 +84,7 @@ def test_nothing_has_to_be_said():
         ("[[wifi]]", "wifi.ssid: None"),
         ('[[wifi]]\nssid = "a\\nb"', "wifi.ssid"),
         (f"[[wifi]]\nssid = '{'ä' * 17}'", "wifi.ssid"),
-        ("[[wifi]]\nssid='a'\npassword='short'", "wifi.password: it has 8"),
+        ("[[wifi]]\nssid='a'\npassword='short'", "wifi.password: it must have 8"),
         ("[[wifi]]\nssid='a'\npsk='long enough'", "wifi.psk: unknown"),
         ("hostname = ", "file: damaged"),
         ("a = " + "[" * 5000, "file: damaged"),
