@@ -1,7 +1,7 @@
-"""How long an attack is, and by which seed: both are told, both can be given again.
+"""The length of an attack.
 
-``TUTTI_MUTATIONS`` is the number of documents in all (100,000 for `./dev adversary`),
-``TUTTI_SEED`` repeats a run. Without a seed every run is another one.
+``TUTTI_MUTATIONS`` is the number of documents in all (100,000 for `./dev adversary`).
+``TUTTI_SEED`` selects the documents; see `tests.support.seeds`.
 """
 
 import os
@@ -15,12 +15,6 @@ EPISODE = 400
 MUTATIONS = int(os.environ.get("TUTTI_MUTATIONS", SHARE))
 WITHIN = 600.0 + 0.06 * MUTATIONS
 """Seconds for a target; a slow disk takes 20 ms for a document that is kept."""
-
-
-def seed() -> int:
-    """Return the seed of this run."""
-    given = os.environ.get("TUTTI_SEED", "")
-    return int(given) if given else int.from_bytes(os.urandom(4))
 
 
 def episodes(first: int, name: str, part: float) -> Iterator[tuple[Random, int]]:

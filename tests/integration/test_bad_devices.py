@@ -18,7 +18,7 @@ from random import Random
 import pytest
 
 from edge import joinfile
-from tests.support import builders, hands, labs, recipes
+from tests.support import builders, hands, labs, recipes, seeds
 from tests.support.hands import Clock, Hand
 from tests.support.labs import ROOT, Lab, wait
 
@@ -89,7 +89,7 @@ def flip(path: Path, rng: Random) -> bytes:
 @pytest.fixture(scope="module")
 def rng() -> Random:
     """Return a generator whose seed is shown when a test fails."""
-    seed = int.from_bytes(os.urandom(4))
+    seed = seeds.seed()
     print(f"seed {seed}")
     return Random(seed)
 

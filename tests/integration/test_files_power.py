@@ -6,7 +6,6 @@ whatever the kernel had only in memory is not in it. Mounting the copy is the bo
 
 import filecmp
 import hashlib
-import os
 import shutil
 import signal
 import subprocess
@@ -22,6 +21,7 @@ import pytest
 
 from edge import files
 from edge.errors import StoreError
+from tests.support import seeds
 
 IMAGE_SIZE = 8 * 1024 * 1024
 CUTS = 100
@@ -146,7 +146,7 @@ def writing(path: Path, count: Path) -> Iterator[subprocess.Popen[bytes]]:
 
 def test_a_cut_anywhere_leaves_the_old_content_or_the_new(machine, tmp_path):
     """Whole, and never older than the last write that returned."""
-    seed = int.from_bytes(os.urandom(4))
+    seed = seeds.seed()
     print(f"seed {seed}")
     rng = Random(seed)
     with writing(machine.disk / "file", tmp_path / "count") as process:

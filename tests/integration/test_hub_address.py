@@ -61,7 +61,7 @@ from edge.mqtt.client import Broker, Settings
 async def main():
     turns = 0
     settings = Settings(host="hub.silent", port=8883, client_id="n1", answer_within=1)
-    async with Broker(settings, rng=random.Random()) as broker:
+    async with Broker(settings, rng=random.Random(1)) as broker:
         event = asyncio.ensure_future(anext(broker))
         while not event.done():
             turns += 1

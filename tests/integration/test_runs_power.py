@@ -30,6 +30,7 @@ from node.reconcile import outcome
 from node.runs import record
 from tests.integration.test_files_power import Machine, machine, stand_still
 from tests.node.reconcile.test_run_step import JobDevice
+from tests.support import seeds
 from tests.support.replicas import a_replica, a_workload, exited
 
 __all__ = ["machine"]
@@ -149,7 +150,7 @@ def living(machine: Machine, notes: Path, seed: int) -> Iterator[subprocess.Pope
 
 def cut_often(machine: Machine, folder: Path, cuts: int) -> int:
     """Cut the power so many times; return how often work was in the middle."""
-    seed = int.from_bytes(os.urandom(4))
+    seed = seeds.seed()
     print(f"seed {seed}")
     rng, notes, broken, outputs = Random(seed), folder / "notes", 0, 0
     with living(machine, notes, seed) as process:

@@ -4,7 +4,6 @@ A device's disk is cut while documents, counters and the share are written: what
 afterwards is the device before the step or after it, whole, never damaged.
 """
 
-import os
 import signal
 import subprocess
 import sys
@@ -19,6 +18,7 @@ from node.device.store import Store
 from tests.integration import test_files_power
 from tests.integration.test_files_power import stand_still, told
 from tests.support import builders as a
+from tests.support import seeds
 
 machine = test_files_power.machine
 
@@ -81,7 +81,7 @@ def living(folder: Path, count: Path) -> Iterator[subprocess.Popen[bytes]]:
 
 def test_a_cut_anywhere_leaves_the_device_before_or_after_a_step(machine, tmp_path):
     """Its newest revision, its share, and the revision that the share names."""
-    seed = int.from_bytes(os.urandom(4))
+    seed = seeds.seed()
     print(f"seed {seed}")
     rng = Random(seed)
     with living(machine.disk / "state", tmp_path / "count") as process:
