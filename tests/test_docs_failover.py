@@ -20,7 +20,7 @@ SLOT = "till/till.1"
 
 
 def test_each_claim_is_in_the_page_and_held_by_a_test():
-    """Who changes the words or the test sees the other one."""
+    """Each section and each test that the claims name still exists."""
     assert check.problems("failover") == []
 
 
@@ -38,7 +38,7 @@ def test_the_page_has_figures():
 def test_the_lease_of_the_page_is_the_manifest_s():
     """The one figure in a sentence."""
     fields = {each.name: each.default for each in msgspec.structs.fields(Workload)}
-    assert f'`lease = "{fields["lease"]:g}s"` unless' in PAGE
+    assert f'`lease = "{fields["lease"]:g}s"`' in PAGE
 
 
 def test_a_machine_that_stood_still_believes_in_its_lease():

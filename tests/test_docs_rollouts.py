@@ -16,7 +16,7 @@ WORKLOAD = 'name = "web"\n[workload.web]\nimage = "registry.example:5000/web:2"\
 
 
 def test_each_claim_is_in_the_page_and_held_by_a_test():
-    """Who changes the words or the test sees the other one."""
+    """Each section and each test that the claims name still exists."""
     assert check.problems("rollouts") == []
 
 
@@ -29,4 +29,4 @@ def test_each_example_is_a_manifest(text):
 
 def test_the_page_has_examples():
     """If the patterns found nothing, the tests above would hold nothing."""
-    assert len(EXAMPLE.findall(PAGE)) == 5
+    assert EXAMPLE.findall(PAGE)

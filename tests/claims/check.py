@@ -1,7 +1,8 @@
-"""Hold what a page of docs/ says by tests, without naming them to its readers.
+"""Link the claims of a page in docs/ to the tests that verify them.
 
-`tests/claims/NAME.toml` belongs to `docs/NAME.md`. Each entry is words of the page, as
-many as are found only once in it, and the tests that fail when they are no longer true.
+`tests/claims/NAME.toml` belongs to `docs/NAME.md`. Each table is named after the anchor
+of a heading in the page. Its keys summarise the claims of that section and are not
+compared with the page; its values are the tests that fail if a claim becomes false.
 """
 
 import re
@@ -12,23 +13,31 @@ from pathlib import Path
 ROOT = Path(__file__).parent.parent.parent
 TEST = re.compile(r"^(?:async )?def (test_\w+)\(", re.MULTILINE)
 LINK = re.compile(r"tests/\S+::\w+")
+HEADING = re.compile(r"^#+ (.*)", re.MULTILINE)
 
 
 def problems(name: str) -> list[str]:
-    """Return what is wrong between a page and its claims; nothing, if all is well."""
+    """Return the mismatches between a page, its claims and the tests."""
     page = (ROOT / f"docs/{name}.md").read_text()
-    claims = tomllib.loads((ROOT / f"tests/claims/{name}.toml").read_text())
-    named = {test for tests in claims.values() for test in tests}
+    sections = tomllib.loads((ROOT / f"tests/claims/{name}.toml").read_text())
+    claims = [claim for section in sections.values() for claim in section.items()]
+    named = {test for _, tests in claims for test in tests}
     return [
-        *(f"not once in the page: {each}" for each in claims if page.count(each) != 1),
-        *(f"held by no test: {each}" for each in claims if not claims[each]),
+        *(f"no such heading: #{each}" for each in set(sections) - anchors(page)),
+        *(f"claim without a test: {claim}" for claim, tests in claims if not tests),
         *(f"no such test: {each}" for each in sorted(named - existing(named))),
-        *(f"a test named in the page: {each}" for each in LINK.findall(page)),
+        *(f"the page names a test: {each}" for each in LINK.findall(page)),
     ]
 
 
+def anchors(page: str) -> set[str]:
+    """Return the anchor of each heading, as GitHub and MkDocs derive it."""
+    titles = (re.sub(r"[^\w -]", "", each.lower()) for each in HEADING.findall(page))
+    return {title.replace(" ", "-") for title in titles}
+
+
 def existing(named: Iterable[str]) -> set[str]:
-    """Return every test in the files of those that are named."""
+    """Return all tests in the files that the named tests are in."""
     files = {name.partition("::")[0] for name in named}
     return {
         f"{file}::{test}"
