@@ -1,4 +1,4 @@
-"""What every test runs under: repeatable examples, and a limit on each test's time."""
+"""Settings for all tests: repeatable examples, and a timeout for each test."""
 
 import gc
 import os
@@ -9,19 +9,21 @@ from pathlib import Path
 import hypothesis
 import pytest
 
-# Who runs tests in the background of a script has SIGINT ignored, and so would every
-# program that a test stops by Ctrl-C.
+# A background job of a script ignores SIGINT, and the programs that tests interrupt
+# would inherit that.
 signal.signal(signal.SIGINT, signal.default_int_handler)
 
-REAL_PARTS = Path(__file__).parent / "integration"
+pytest_plugins = ["tests.timing"]
+
+INTEGRATION = Path(__file__).parent / "integration"
 
 # A lab of three devices boots in 15 s; a machine twice as slow must still pass.
-REAL_PARTS_TIMEOUT = 300
+INTEGRATION_TIMEOUT = 300
 
 # No deadline for one example: a busy neighbour on two cores is not a bug of ours.
 hypothesis.settings.register_profile("here", deadline=None, print_blob=True)
-# CI tries the same examples each time, so that red means the change and nothing else;
-# more of the same would find nothing new. `./dev night` tries a hundred fresh ones.
+# CI tries the same examples each time, so a failure is caused by the change.
+# `./dev night` tries a hundred new ones.
 hypothesis.settings.register_profile(
     "repeatable",
     parent=hypothesis.settings.get_profile("here"),
@@ -34,9 +36,16 @@ hypothesis.settings.register_profile(
 hypothesis.settings.load_profile("repeatable" if "CI" in os.environ else "here")
 
 
+def pytest_addoption(parser: pytest.Parser) -> None:
+    """Add the option that `tests.support.lab_pool` describes."""
+    parser.addoption(
+        "--share-labs", action="store_true", help="Let test files share their labs."
+    )
+
+
 @pytest.hookimpl(wrapper=True)
 def pytest_collection() -> Iterator[None]:
-    """Look for no garbage among the tests: they all live to the end."""
+    """Pause garbage collection: the collected tests live until the end anyway."""
     gc.disable()
     try:
         return (yield)
@@ -46,17 +55,17 @@ def pytest_collection() -> Iterator[None]:
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Mark what drives real parts, and give it the time they need."""
+    """Mark the integration tests and raise their timeout."""
     for item in items:
-        if item.path.is_relative_to(REAL_PARTS):
+        if item.path.is_relative_to(INTEGRATION):
             item.add_marker(pytest.mark.integration)
             if item.get_closest_marker("timeout") is None:
-                item.add_marker(pytest.mark.timeout(REAL_PARTS_TIMEOUT))
+                item.add_marker(pytest.mark.timeout(INTEGRATION_TIMEOUT))
 
 
 @pytest.fixture(scope="session")
 def postgresql(tmp_path_factory: pytest.TempPathFactory):
-    """One PostgreSQL for all who ask."""
+    """One PostgreSQL server for the session."""
     from tests.support import postgres  # noqa: PLC0415 - most do without
 
     with postgres.server(tmp_path_factory.mktemp("postgresql")) as made:

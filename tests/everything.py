@@ -1,138 +1,192 @@
-"""`./dev test` and `./dev night`: every part, one after another; failures come last.
+"""The runner behind `./dev test` and `./dev night`.
 
-A part is a recipe of the justfile; what it prints is shown when it ends. What needs a
-booted system or a long series belongs to the night. A part that fails ends no other.
+A step is a recipe of the justfile with its arguments. A failed step does not stop the
+others. Each step's output is printed when it ends, and the failures are repeated last.
 """
 
 import os
 import re
+import secrets
 import shlex
 import subprocess
 import sys
 import time
 from collections.abc import Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor, wait
 from dataclasses import dataclass, replace
+from pathlib import Path
+from tempfile import NamedTemporaryFile
 
-LAWS = "unit --hypothesis-profile=repeatable"  # red means the change, and nothing else
-PARTS = {
-    "test": ("_format", "lint", "types", "arch", LAWS, "_sim", "integration"),
-    "night": (
-        """unit "-m ''" """,  # nothing is left out
-        "sim",
-        "sim-sites 1000",
-        "sim-strict 3000",
-        "sim-jobs 1000",
-        "sim-rollouts 300",
-        "sim-quiet",
-        "adversary",
-        "integration -m integration tests/integration",
-        "interop",
-        "chaos 600",
-        "rounds 50",
-        "debian-test",
-        "image-test",
-        "image-test-arm64",
-    ),
-}
-LABS = "integration"
-FILES_MAX = 3
-"""That are tried once more; where more fail, the machine was not just busy."""
-REASON = re.compile(r"^(FAILED|ERROR) ", re.MULTILINE)  # pytest's summary
-LINES_MAX = 15
-"""Of the end of a part that is not pytest's."""
+from tests import night
+
+UNIT = "unit --hypothesis-profile=repeatable"
+FOREGROUND = ("integration",)
+BACKGROUND = ("_format", "lint", "arch", "types", UNIT, "_sim")
+"""These run at low priority, on the CPU time that the labs leave while they wait."""
+LOW_PRIORITY = ("nice", "-n", "5")
+RETRIED_RECIPES = ("unit", "integration")
+RETRIED_FILES_MAX = 3
+"""If more files fail, the cause is not a race."""
+PROGRESS_INTERVAL = 20.0
+TAIL_LINES = 15
+"""Lines to repeat from a failed step that printed no pytest summary."""
+FAILURE = re.compile(r"^(?:FAILED|ERROR) (tests/[^\s:@]+).*", re.MULTILINE)
+TEST_COUNT = re.compile(r"\[(\d+) items?\]")
+TEST_RESULTS = re.compile(r"^([.sxXFE]+) *(?:\[ *\d+%\])?$", re.MULTILINE)
+
+running: dict[str, Path] = {}
+"""The output file of each running step."""
 
 
 @dataclass(frozen=True, slots=True)
-class Ended:
-    """How a part ended."""
+class Result:
+    """The outcome of one step."""
 
-    name: str
+    step: str
     code: int
-    text: str
+    output: str
     seconds: float
-    passed_alone: bool = False
-    """Whether all that failed passed when nothing ran beside it."""
+    is_flaky: bool = False
+    """Whether the failed test files passed when they ran again alone."""
 
     @property
-    def is_red(self) -> bool:
-        """Whether it counts as a failure."""
-        return bool(self.code) and not self.passed_alone
+    def is_failure(self) -> bool:
+        return bool(self.code) and not self.is_flaky
 
     @property
     def reasons(self) -> list[str]:
-        """The lines that say why it failed."""
-        lines = self.text.rstrip().splitlines()
-        return [each for each in lines if REASON.match(each)] or lines[-LINES_MAX:]
+        """The lines of the output that explain the failure."""
+        failures = [match[0] for match in FAILURE.finditer(self.output)]
+        return failures or self.output.rstrip().splitlines()[-TAIL_LINES:]
+
+    def __str__(self) -> str:
+        verdict = "was flaky" if self.is_flaky else "failed" if self.code else "passed"
+        return f"{self.step.lstrip('_')} {verdict} after {self.seconds:.0f} s"
 
 
-def run(name: str, command: Sequence[str]) -> Ended:
-    """Run a part to its end, and show it."""
-    began_at = time.monotonic()
-    done = subprocess.run(
-        command,
-        # As wide as a reason: pytest cuts its summary to what a terminal shows.
-        env={**os.environ, "COLUMNS": "200"},
-        stdin=subprocess.DEVNULL,
-        stdout=subprocess.PIPE,
-        stderr=subprocess.STDOUT,
-        text=True,
-        errors="replace",
-        check=False,
-    )
-    ended = Ended(name, done.returncode, done.stdout, time.monotonic() - began_at)
-    say(f"\n===== {told(ended)}\n{ended.text.rstrip()}")
-    return ended
+def command(step: str) -> tuple[str, ...]:
+    """Return the command line of a step."""
+    return ("just", *shlex.split(step))
 
 
-def again(ended: Ended) -> str:
-    """Return the part that tries failed files of labs alone, "" for none.
+def run(step: str, arguments: Sequence[str]) -> Result:
+    """Run a step to its end and print its output."""
+    started_at = time.monotonic()
+    with NamedTemporaryFile(prefix="tutti-test-") as log:
+        running[step] = Path(log.name)
+        code = subprocess.call(
+            arguments,
+            # pytest cuts the lines of its summary to the width of the terminal.
+            env={**os.environ, "COLUMNS": "200"},
+            stdin=subprocess.DEVNULL,
+            stdout=log,
+            stderr=subprocess.STDOUT,
+        )
+        output = running.pop(step).read_text(errors="replace")
+    result = Result(step, code, output, time.monotonic() - started_at)
+    emit(f"\n===== {result}\n{output.rstrip()}")
+    return result
 
-    Two cores carry four labs at a time: what takes a second may take a minute there.
+
+def run_in_order(steps: Sequence[str], prefix: Sequence[str] = ()) -> list[Result]:
+    return [run(step, (*prefix, *command(step))) for step in steps]
+
+
+def progress(step: str, output: str) -> str:
+    """Describe how far a step is, from pytest's output so far."""
+    name = step.split(maxsplit=1)[0].lstrip("_")
+    total = TEST_COUNT.search(output)
+    if total is None:
+        return name
+    results = "".join(TEST_RESULTS.findall(output))
+    failed = results.count("F") + results.count("E")
+    return f"{name} {len(results)}/{total[1]}" + f" ({failed} failed)" * bool(failed)
+
+
+def run_in_parallel(
+    foreground: Sequence[str], background: Sequence[str] = ()
+) -> list[Result]:
+    """Run two lists of steps side by side, and print their progress."""
+    started_at = time.monotonic()
+    with ThreadPoolExecutor() as pool:
+        lists = (
+            pool.submit(run_in_order, background, LOW_PRIORITY),
+            pool.submit(run_in_order, foreground),
+        )
+        while wait(lists, PROGRESS_INTERVAL).not_done:
+            minutes, seconds = divmod(int(time.monotonic() - started_at), 60)
+            emit(f"[{minutes}:{seconds:02}] {', '.join(_progress_of_running_steps())}")
+    return [result for each in lists for result in each.result()]
+
+
+def _progress_of_running_steps() -> Iterator[str]:
+    for step, log in running.copy().items():
+        try:
+            yield progress(step, log.read_text(errors="replace"))
+        except FileNotFoundError:  # it has just ended
+            continue
+
+
+def retry_step(result: Result) -> str:
+    """Return the step that runs the failed test files again, or "" for no retry.
+
+    Whole files, because the tests of a lab build on each other.
     """
-    lines = (each.split() for each in ended.reasons if REASON.match(each))
-    files = sorted({words[1].partition("::")[0] for words in lines})
-    is_tried = ended.code and ended.name == LABS and 0 < len(files) <= FILES_MAX
-    return shlex.join((LABS, *files)) if is_tried else ""
+    files = sorted(set(FAILURE.findall(result.output)))
+    is_retried = result.code and result.step.split()[0] in RETRIED_RECIPES
+    if is_retried and 0 < len(files) <= RETRIED_FILES_MAX:
+        return f"{result.step} {shlex.join(files)}"
+    return ""
 
 
-def command(name: str) -> tuple[str, ...]:
-    """Return what runs a part."""
-    return ("just", *shlex.split(name))
+def retry(result: Result) -> Result:
+    """Run failed test files once more, to distinguish a race from a fault."""
+    if step := retry_step(result):
+        (second,) = run_in_parallel([step])
+        return replace(result, is_flaky=not second.code)
+    return result
 
 
-def told(ended: Ended) -> str:
-    """How a part ended, in one line."""
-    how = "failed" if ended.code else "passed"
-    how += ", but not alone," if ended.passed_alone else ""
-    return f"{ended.name.lstrip('_')} {how} after {ended.seconds:.0f} s"
+def summary(results: Sequence[Result]) -> Iterator[str]:
+    """Yield the outcome of each step, then the flaky and the failed tests."""
+    yield from map(str, results)
+    for result in results:
+        if result.is_flaky:
+            yield "\nwarning: these tests are flaky; they failed, then passed alone:"
+            yield from result.reasons
+    for result in results:
+        if result.is_failure:
+            yield f"\n{result.step.lstrip('_')}: ./dev {result.step}"
+            yield from result.reasons
 
 
-def say(text: str) -> None:
-    """Print at once: whoever waits wants to see."""
+def emit(text: str) -> None:
+    """Print without buffering."""
     sys.stdout.write(f"{text}\n")
     sys.stdout.flush()
 
 
-def summary(parts: Sequence[Ended]) -> Iterator[str]:
-    """How each part ended, then the reasons of those that failed."""
-    yield from map(told, parts)
-    for each in parts:
-        if each.code:
-            yield f"\n{each.name.lstrip('_')}: ./dev {each.name}"
-            yield from each.reasons
+def run_night(names: Sequence[str]) -> list[Result]:
+    """Run parts of the long suite with a new seed, unless ``TUTTI_SEED`` is set."""
+    seed = os.environ.setdefault("TUTTI_SEED", str(secrets.randbelow(2**31)))
+    emit(f"TUTTI_SEED={seed}")
+    return run_in_parallel([step for name in names for step in night.PARTS[name].steps])
 
 
-def main(which: str = "test") -> int:
-    """Return 1 if a part failed, after all of them had their turn."""
-    parts: list[Ended] = []
-    for name in PARTS[which]:
-        ended = run(name, command(name))
-        if more := again(ended):
-            alone = run(more, command(more))
-            ended = replace(ended, passed_alone=not alone.code)
-        parts.append(ended)
-    say("\n===== all parts\n" + "\n".join(summary(parts)))
-    return int(any(each.is_red for each in parts))
+def main(suite: str = "test", *parts: str) -> int:
+    """Return 1 if a step failed, and 2 for an unknown part."""
+    started_at = time.monotonic()
+    names = tuple(night.PARTS) if parts == ("all",) else parts
+    if suite == "test":
+        results = [retry(each) for each in run_in_parallel(FOREGROUND, BACKGROUND)]
+    elif names and set(names) <= set(night.PARTS):
+        results = run_night(names)
+    else:
+        emit(night.usage())
+        return 2 if names else 0
+    heading = f"\n===== all steps, {time.monotonic() - started_at:.0f} s"
+    emit("\n".join((heading, *summary(results))))
+    return int(any(result.is_failure for result in results))
 
 
 if __name__ == "__main__":

@@ -1,29 +1,35 @@
-"""Who reads only the end of a failed run learns which part failed, and why."""
+"""The test runner reports what failed and why, and its steps leave no test out."""
 
 import shlex
 import subprocess
 import sys
+from functools import cache
+from pathlib import Path
 
 import pytest
 
-from tests import everything
+from tests import everything, night
+from tests.everything import Result
+from tests.support import lab_pool
+from tests.test_layout import ROOT, SOURCES
 
 PYTEST = "....F\n== FAILURES ==\nE  boom\nFAILED tests/x.py::test_a - boom\n1 failed\n"
+NIGHT_STEPS = [step for part in night.PARTS.values() for step in part.steps]
 
 
 def test_the_reasons_come_last(capsys):
-    """Pytest's own lines where there are some, the end of the output elsewhere."""
+    """Pytest's summary where there is one, otherwise the end of the output."""
     script = "import sys; sys.stdout.write({!r}); sys.exit({})"
-    parts = [
-        everything.run(name, (sys.executable, "-c", script.format(text, code)))
-        for name, text, code in (
+    results = [
+        everything.run(step, (sys.executable, "-c", script.format(output, code)))
+        for step, output, code in (
             ("_format", "fine", 0),
             ("unit", PYTEST, 1),
             ("types", "x.py:1: wrong", 2),
         )
     ]
     assert "E  boom" in capsys.readouterr().out
-    lines = "\n".join(everything.summary(parts)).splitlines()
+    lines = "\n".join(everything.summary(results)).splitlines()
     assert lines[0].startswith("format passed after ")
     assert lines[3:] == [
         "",
@@ -35,39 +41,98 @@ def test_the_reasons_come_last(capsys):
     ]
 
 
-def shown(name: str) -> list[str]:
-    """Return the words that a part would run, from `just`, which checks them."""
-    recipe, *words = everything.command(name)
-    asked = [recipe, "--dry-run", *words]
-    done = subprocess.run(asked, capture_output=True, text=True, check=True)
+def test_progress_counts_finished_and_failed_tests():
+    output = "2 workers [9 items]\n\n....F [ 55%]\n.s"
+    assert everything.progress("unit -x", output) == "unit 7/9 (1 failed)"
+    assert everything.progress("_sim", "") == "sim"
+
+
+def test_only_a_few_failed_test_files_are_retried():
+    line = "FAILED tests/integration/test_{0}.py::test_it@group - waited"
+    failed = [line.format(each) for each in "abcd"]
+
+    def retried(step, code, *lines):
+        return everything.retry_step(Result(step, code, "\n".join(lines), 1.0))
+
+    two = "integration tests/integration/test_a.py tests/integration/test_b.py"
+    assert retried("integration", 1, *failed[:2], failed[0]) == two
+    assert not retried("integration", 1, *failed)
+    assert not retried("integration", 1, "error: no Podman")
+    assert not retried("integration", 0)
+    assert not retried("arch", 1, failed[0])
+
+
+def test_a_flaky_test_is_listed_but_is_no_failure():
+    result = Result("unit", 1, PYTEST, 1.0, is_flaky=True)
+    *_, warning, test = everything.summary([result])
+    assert not result.is_failure
+    assert "flaky" in warning
+    assert test == "FAILED tests/x.py::test_a - boom"
+
+
+@cache
+def arguments_of(step: str) -> list[str]:
+    """Return the command line that `just` would run for a step."""
+    just, *arguments = everything.command(step)
+    done = subprocess.run(
+        [just, "--dry-run", *arguments], capture_output=True, text=True, check=True
+    )
     return shlex.split(done.stderr, comments=True)
 
 
-@pytest.mark.parametrize("name", sum(everything.PARTS.values(), ()))
-def test_every_part_is_a_recipe(name):
-    """Found out now, and not after hours of the night."""
-    assert shown(name)
+@pytest.mark.parametrize(
+    "step", [*everything.FOREGROUND, *everything.BACKGROUND, *NIGHT_STEPS]
+)
+def test_every_step_is_a_recipe_and_its_files_exist(step):
+    arguments = arguments_of(step)
+    assert arguments
+    paths = [each for each in arguments if each.startswith("tests/")]
+    assert [path for path in paths if not (ROOT / path).exists()] == []
 
 
-def test_the_night_leaves_no_unit_test_out():
-    """An empty expression chooses all, if it comes through two shells."""
-    assert shown(everything.PARTS["night"][0])[-2:] == ["-m", ""]
+def runs_all_tests_of(step: str, file: Path) -> bool:
+    """Whether a step runs pytest on a file, with no filter by marker.
+
+    A filter by name counts only if another step runs the remaining tests.
+    """
+    arguments = arguments_of(step)
+    if "pytest" not in arguments or "-m" in arguments:
+        return False
+    if "-k" in arguments:
+        name = arguments[arguments.index("-k") + 1]
+        opposite = [f"not {each}" if each == name else each for each in arguments]
+        if opposite not in map(arguments_of, NIGHT_STEPS):
+            return False
+    paths = [each for each in arguments if each.startswith("tests/")] or ["tests"]
+    ignored = [e.partition("=")[2] for e in arguments if e.startswith("--ignore=")]
+    return any(map(file.is_relative_to, paths)) and not any(
+        map(file.is_relative_to, ignored)
+    )
 
 
-def test_few_files_of_labs_are_tried_alone_when_they_failed():
-    """A busy machine is no fault; what fails alone, or in many files, is one."""
-    line = "FAILED tests/integration/test_{0}.py::test_it - waited"
-    failed = [line.format(each) for each in "abcd"]
+def test_every_long_test_belongs_to_a_part_of_the_night():
+    """So does every test in a folder that `./dev test` leaves out."""
+    files = [
+        path.relative_to(ROOT)
+        for path in SOURCES
+        if path.name.startswith("test_")
+        and (
+            path.parent.name in {"chaos", "firmware", "interop"}
+            or "mark.long" in path.read_text()
+        )
+    ]
+    assert len(files) > 1
+    assert [
+        str(file)
+        for file in files
+        if not any(runs_all_tests_of(step, file) for step in NIGHT_STEPS)
+    ] == []
 
-    def tried(name, code, *lines):
-        return everything.again(everything.Ended(name, code, "\n".join(lines), 1.0))
 
-    two = "integration tests/integration/test_a.py tests/integration/test_b.py"
-    assert tried("integration", 1, *failed[:2], failed[0]) == two
-    assert not tried("integration", 1, *failed)
-    assert not tried("integration", 1, "error: no Podman")
-    assert not tried("integration", 0)
-    assert not tried("arch", 1, failed[0])
-    ended = everything.Ended("integration", 1, failed[0], 1.0, passed_alone=True)
-    assert not ended.is_red
-    assert "failed, but not alone, after" in everything.told(ended)
+def test_no_part_of_the_night_is_planned_for_more_than_half_an_hour():
+    assert max(part.minutes for part in night.PARTS.values()) <= 30
+
+
+def test_the_files_that_share_labs_exist():
+    names = {path.stem for path in ROOT.glob("tests/integration/test_*.py")}
+    assert {name for group in lab_pool.GROUPS for name in group} <= names

@@ -24,8 +24,9 @@ def test_nothing_is_taken_away(now, released):
     assert sorted(released - now) == []
 
 
+@pytest.mark.long
 def test_what_is_new_is_written_down(now, released):
-    """Or it could be taken away unnoticed. `./dev python -m tests.surface` does it."""
+    """Before a release, or it could be removed unnoticed. `./dev fmt` adds it."""
     assert sorted(now - released) == []
 
 

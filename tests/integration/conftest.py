@@ -1,26 +1,46 @@
-"""What tests of the node's hands share: one real Podman, in a namespace of its own."""
+"""Shared fixtures: the pool of labs, and one real Podman in its own namespace."""
 
 import os
 from collections.abc import Iterator
+from contextlib import closing
 
 import pytest
 
 from edge.model import Image
+from tests.support.lab_pool import GROUPS, LabPool, group_of
 from tests.support.podman_box import PodmanBox, podman_box
 from tests.support.podman_device import SERVE, Device, device_on, signed, words
 
-BRINGS_UP = ("lab", "labs", "real_hub")
-"""What a file imports that brings a lab or a hub up, and so takes minutes."""
+LAB_IMPORTS = {"Lab", "lab", "labs", "real_hub"}
+"""A file that imports one of these starts a lab or a hub, and so takes minutes."""
 
 
+@pytest.hookimpl(tryfirst=True)  # xdist reads the groups in the same hook
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Begin with the long files, or one of them is left for the end, alone."""
-    items.sort(key=lambda item: not set(BRINGS_UP) & set(vars(item.module)))
+    """Keep the files of a shared lab together, and start with the slowest files."""
+
+    def position(item: pytest.Item) -> tuple[int, bool, int]:
+        group = group_of(item.path.stem)
+        rank = GROUPS.index(group) if group in GROUPS else len(GROUPS)
+        is_quick = LAB_IMPORTS.isdisjoint(vars(item.module))
+        return rank, is_quick, group.index(item.path.stem)
+
+    items.sort(key=position)
+    for item in items:
+        item.add_marker(pytest.mark.xdist_group(group_of(item.path.stem)[0]))
+
+
+@pytest.fixture(scope="session")
+def lab_pool(request, tmp_path_factory) -> Iterator[LabPool]:
+    """The source of labs for files that can share one."""
+    items = request.session.items if request.config.getoption("share_labs") else ()
+    with closing(LabPool(tmp_path_factory, (item.path.stem for item in items))) as pool:
+        yield pool
 
 
 @pytest.fixture(scope="session")
 def box() -> Iterator[PodmanBox]:
-    """One Podman for all who ask; each test removes its own containers."""
+    """One Podman for the session; each test removes its own containers."""
     with podman_box(f"tutti-{os.getpid()}") as box:
         yield box
 
@@ -33,6 +53,6 @@ def web(box) -> Image:
 
 @pytest.fixture
 def device(box) -> Iterator[Device]:
-    """A node's hands on the box."""
+    """The container runtime of a device, on the shared Podman."""
     with device_on(box) as device:
         yield device

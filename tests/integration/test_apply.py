@@ -5,7 +5,6 @@ from pathlib import Path
 
 import pytest
 
-from tests.support import labs
 from tests.support.labs import Lab
 
 WEB = """
@@ -35,9 +34,9 @@ labels = { table = "2" }
 
 
 @pytest.fixture(scope="module")
-def lab(tmp_path_factory) -> Iterator[Lab]:
+def lab(lab_pool) -> Iterator[Lab]:
     """Two devices without a label."""
-    with labs.lab(tmp_path_factory.mktemp("apply"), "--nodes", "2") as made:
+    with lab_pool.lease(__file__, nodes=2) as made:
         yield made
 
 

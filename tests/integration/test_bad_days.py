@@ -19,6 +19,8 @@ from edge.lab.registry import server
 from tests.support import hands, labs, programs, recipes
 from tests.support.labs import Lab, wait
 
+pytestmark = pytest.mark.long
+
 NODES = ("n1", "n2", "n3")
 LONGER_PAUSE = re.compile(r"exit code 3; trying again after (?:[4-9]|\d\d) s")
 """Than the first two, of 1 s and 2 s."""

@@ -22,6 +22,8 @@ from tests.support import builders, hands, labs, recipes, seeds
 from tests.support.hands import Clock, Hand
 from tests.support.labs import ROOT, Lab, wait
 
+pytestmark = pytest.mark.long
+
 MANIFEST = """
 name = "NAME"
 
@@ -260,7 +262,6 @@ def test_a_copied_device_raises_an_alarm(fleet):
     fleet.edgectl("node", "revoke", "twin", "--yes")
 
 
-@pytest.mark.long
 def test_a_card_of_yesterday_is_believed_again(fleet):
     """Its reports go on where the fleet knows them: no deploy waits for it in vain."""
     join = token(fleet, "--label", "device=card")

@@ -10,7 +10,7 @@ import pytest
 
 from edge.ctl.output.exits import Exit
 from tests.integration.test_trials import bad, kinds, lives, runs
-from tests.support import labs, sites
+from tests.support import sites
 from tests.support.labs import Lab, wait
 from tests.support.revisions import release
 
@@ -44,9 +44,9 @@ BROKEN = {"http": "http://:80/nowhere", "every": 0.2, "fail_after": 3}
 
 
 @pytest.fixture(scope="module")
-def device(tmp_path_factory):
+def device(lab_pool):
     """One device that runs version 1 on the blue port."""
-    with labs.lab(tmp_path_factory.mktemp("sets"), "--nodes", "1") as lab:
+    with lab_pool.lease(__file__, nodes=1) as lab:
         lab.edgectl("deploy", lab.manifest("web", WEB), "--yes")
         yield lab
 
@@ -117,6 +117,7 @@ def test_an_undo_brings_the_old_set_up_anew(device):
     wait(lambda: lives(device, "web") == before, "the new set to be removed")
 
 
+@pytest.mark.long
 def test_an_abort_removes_the_new_set_and_the_old_one_never_stopped(device):
     """Version 4 goes on the port that is free now."""
     before = lives(device, "web")
@@ -129,6 +130,7 @@ def test_an_abort_removes_the_new_set_and_the_old_one_never_stopped(device):
     wait(lambda: runs(device, SLOT) == 2, "it to be what the device runs")
 
 
+@pytest.mark.long
 def test_a_new_set_that_fails_is_removed_and_the_old_one_never_stopped(device):
     """By the device itself."""
     before = lives(device, "web")
@@ -140,6 +142,7 @@ def test_a_new_set_that_fails_is_removed_and_the_old_one_never_stopped(device):
     assert "went back" in happened[last:]  # the old one may prove itself after that
 
 
+@pytest.mark.long
 def test_a_version_that_changes_only_its_check_is_one_container_in_both_sets(device):
     """It is judged by the new check, and the container never notices."""
     before = lives(device, "web")
@@ -149,6 +152,7 @@ def test_a_version_that_changes_only_its_check_is_one_container_in_both_sets(dev
     assert lives(device, "web") == before
 
 
+@pytest.mark.long
 def test_a_power_cut_brings_both_sets_back(device):
     """Before the promote, with the hub gone; after it, only the new one in the end."""
     good = {"http": "http://:80/healthz", "every": 0.2, "fail_after": 3}
@@ -170,6 +174,7 @@ def test_a_power_cut_brings_both_sets_back(device):
     wait(lambda: serves(device, BLUE), "the new one to serve")  # it started just now
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("after", "version"), [(0.1, 8), (0.6, 9)])
 def test_a_power_cut_in_the_middle_of_it_leaves_both(device, after, version):
     """While the new one is received, created or started in the place of another."""
@@ -180,6 +185,7 @@ def test_a_power_cut_in_the_middle_of_it_leaves_both(device, after, version):
     both(device, "7", str(version))
 
 
+@pytest.mark.long
 def test_a_port_of_the_set_that_serves_is_refused_before_anything_is_signed(device):
     """Version 9 was never promoted: it is version 7 that the next one runs beside."""
     text = WEB.replace("web:1", "web:2") + '[rollout]\nstrategy = "blue-green"\n'
@@ -192,6 +198,7 @@ def test_a_port_of_the_set_that_serves_is_refused_before_anything_is_signed(devi
     assert "nobody loses it" in shown
 
 
+@pytest.mark.long
 def test_a_switch_is_taken_back_while_the_old_set_is_kept(device):
     """At once: the old one runs still."""
     before = [each for each in lives(device, "web") if each.startswith("7 ")]

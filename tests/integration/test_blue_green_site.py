@@ -5,6 +5,8 @@ import pytest
 from tests.support import labs
 from tests.support.labs import Lab, wait
 
+pytestmark = pytest.mark.long
+
 WEB = """
 name = "web"
 

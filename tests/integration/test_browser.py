@@ -10,7 +10,7 @@ import pytest
 from axe_playwright_python.sync_playwright import Axe
 from playwright.sync_api import Page, expect
 
-from tests.support import browser, hands, labs, sites
+from tests.support import browser, hands, sites
 from tests.support.labs import Lab, wait
 
 PRICES = """
@@ -54,9 +54,9 @@ PAGES = (
 
 
 @pytest.fixture(scope="module")
-def fleet(tmp_path_factory):
+def fleet(lab_pool):
     """Two devices, and one that waits to be let in."""
-    with labs.lab(tmp_path_factory.mktemp("browser"), "--nodes", "3") as lab:
+    with lab_pool.lease(__file__, nodes=3) as lab:
         hands.end_daemon(lab, "n3")
         lab.edgectl("node", "revoke", "n3", "--yes")
         lab.edgectl("deploy", lab.manifest("prices", PRICES), "--yes")
@@ -147,13 +147,14 @@ def test_a_loss_is_told_with_its_true_seconds(fleet, visitor):
     expect(steps.filter(has_text=re.compile(said)).first).to_be_visible()
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("size", "theme"),
     [
         (browser.DESK, "light"),
         (browser.PHONE, "dark"),
-        pytest.param(browser.DESK, "dark", marks=pytest.mark.long),
-        pytest.param(browser.PHONE, "light", marks=pytest.mark.long),
+        (browser.DESK, "dark"),
+        (browser.PHONE, "light"),
     ],
     ids=("desk-light", "phone-dark", "desk-dark", "phone-light"),
 )
@@ -168,6 +169,7 @@ def test_every_page_is_for_everybody(fleet, visitor, size, theme):
     assert not reports, "\n".join(reports)
 
 
+@pytest.mark.long
 def test_nothing_needs_to_be_pushed_sideways(fleet, visitor):
     """On the narrowest phone; a table may move inside its frame."""
     page = visitor.look("/", {"width": 320, "height": 640})
@@ -178,6 +180,7 @@ def test_nothing_needs_to_be_pushed_sideways(fleet, visitor):
     assert widths == dict.fromkeys(PAGES, 320)
 
 
+@pytest.mark.long
 def test_a_page_is_read_by_keyboard(fleet, visitor):
     """The first Tab leads past the menu, the search has its own key."""
     page = visitor.look("/")

@@ -150,6 +150,7 @@ def test_passwords_are_where_programs_look_for_them_and_nowhere_else(lab):
     wait(is_new, "the new password is there")
 
 
+@pytest.mark.long
 def test_mounted_credentials_are_sealed_and_work_like_signed_files(lab):
     """Any user reads them, their neighbours stay, and an edit restarts the program."""
     folder = lab.folder / "sealed"
@@ -183,6 +184,7 @@ services:
     wait(lambda: "second" in lab.edgectl(*words, code=None).stdout, "the restart")
 
 
+@pytest.mark.long
 def test_another_project_of_the_same_name_is_warned_about(lab):
     """By every command that could replace the first one; a script goes on."""
     folder = lab.folder / "other/sealed"
@@ -195,6 +197,7 @@ def test_another_project_of_the_same_name_is_warned_about(lab):
     assert "(photos)" in lab.edgectl("deploy", str(file)).stderr
 
 
+@pytest.mark.long
 def test_data_is_where_somebody_agreed_to_have_it(lab):
     """And stays there with later versions, about which nobody is asked."""
     file = lab.folder / "notes.yaml"
@@ -226,6 +229,7 @@ def wait_for_the_stick(lab: Lab, *words: str) -> None:
     wait(is_known, "the hardware to be known", every=1)
 
 
+@pytest.mark.long
 def test_a_home_runs_on_the_device_that_somebody_chose(lab):
     """The manual's example; its folder is filled with the command that is printed."""
     words = (str(HOME / "compose.yaml"), "--on", "n2")
@@ -241,6 +245,7 @@ def test_a_home_runs_on_the_device_that_somebody_chose(lab):
     assert reads(lab, "home/radio", "/dev/ttyACM0")
 
 
+@pytest.mark.long
 def test_a_house_runs_with_its_radio_and_a_folder_of_the_device(lab):
     """Each service answers at its port, one of them on the device's own network."""
     hardware.seen(lab, "/run/udev/stick").write_text("known")
@@ -253,6 +258,7 @@ def test_a_house_runs_with_its_radio_and_a_folder_of_the_device(lab):
     assert inside(lab, "house/radio", "cat /run/udev/stick") == "known"
 
 
+@pytest.mark.long
 def test_a_camera_runs_and_a_job_with_its_profile(lab):
     """What the camera records and what the job saves is on the device."""
     said = deploy(lab, "mine/camera.yaml", "--on", "n2", "--profile", "manual")
@@ -268,6 +274,7 @@ def test_a_camera_runs_and_a_job_with_its_profile(lab):
     assert saved.stat().st_size
 
 
+@pytest.mark.long
 def test_a_home_goes_on_without_hub_and_broker(lab):
     """Its radio comes back from a crash, and services call each other by every name.
 

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from tests.support import labs, postgres_image
+from tests.support import postgres_image
 from tests.support.labs import Lab, wait
 
 pytestmark = pytest.mark.timeout(600)
@@ -87,9 +87,9 @@ class Database:
 
 
 @pytest.fixture(scope="module")
-def lab(tmp_path_factory) -> Iterator[Lab]:
+def lab(lab_pool) -> Iterator[Lab]:
     """Two devices, and the image in their registry."""
-    with labs.lab(tmp_path_factory.mktemp("data"), "--nodes", "2") as made:
+    with lab_pool.lease(__file__, nodes=2) as made:
         postgres_image.push(made)
         yield made
 
@@ -127,6 +127,7 @@ def test_rows_survive_an_update(lab: Lab, shared: Database) -> None:
     assert shared.rows() == ROWS
 
 
+@pytest.mark.long
 def test_rows_survive_a_secret_rotation(shared: Database) -> None:
     """A secret in a variable needs a new container."""
     shared.set_password("second")
@@ -134,6 +135,7 @@ def test_rows_survive_a_secret_rotation(shared: Database) -> None:
     assert shared.rows() == ROWS
 
 
+@pytest.mark.long
 def test_rows_survive_scaling_to_zero_and_back(lab: Lab, shared: Database) -> None:
     """Meanwhile no container has the volume."""
     node = shared.replica["node"]
@@ -180,6 +182,7 @@ def test_rows_survive_a_drain(lab: Lab, shared: Database) -> None:
     lab.edgectl("node", "uncordon", node)
 
 
+@pytest.mark.long
 def test_leave_data_starts_empty_and_doctor_leads_back(lab: Lab, shared: Database):
     node = shared.replica["node"]
     lab.edgectl("node", "drain", node, "--wait", "--leave-data")
@@ -212,6 +215,7 @@ def return_to_data(lab: Lab, database: Database, node: str) -> None:
     wait(lambda: name not in lab.edgectl("doctor", code=None).stdout, "a new report")
 
 
+@pytest.mark.long
 def test_a_rename_leaves_an_image_volume_behind_and_keeps_a_named_one(
     lab: Lab, shared: Database
 ) -> None:

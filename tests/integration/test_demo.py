@@ -4,7 +4,11 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
+
 from tests.support import labs
+
+pytestmark = pytest.mark.long
 
 
 def test_the_demo_plays_and_leaves_nothing_behind(tmp_path):

@@ -12,6 +12,8 @@ from tests.support import inside, labs, sites
 from tests.support.labs import Lab, wait
 from tests.support.sites import answering
 
+pytestmark = pytest.mark.long
+
 IOT = """
 name = "iot"
 

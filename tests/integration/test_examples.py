@@ -21,6 +21,8 @@ from tests.integration.test_functions import fill
 from tests.support import labs, sites
 from tests.support.labs import Lab, wait
 
+pytestmark = pytest.mark.long
+
 EXAMPLES = Path(__file__).parents[2] / "docs/examples"
 NODES = ("n1", "n2")
 BUSYBOX = "docker.io/library/busybox:1.37"

@@ -12,7 +12,7 @@ import pytest
 
 from edge.names import Slot
 from node.failover import takeover_order
-from tests.support import labs, sites
+from tests.support import sites
 from tests.support.labs import Lab, wait
 
 SHOP = """
@@ -50,9 +50,9 @@ LEASE = 4.0
 
 
 @pytest.fixture(scope="module")
-def fleet(tmp_path_factory):
+def fleet(lab_pool):
     """Three devices that enrolled by themselves."""
-    with labs.lab(tmp_path_factory.mktemp("failover"), "--nodes", "3") as lab:
+    with lab_pool.lease(__file__, nodes=3) as lab:
         yield lab
 
 

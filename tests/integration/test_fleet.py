@@ -138,6 +138,7 @@ def test_what_has_no_waves_is_watched_as_well(fleet):
     assert "3 of 3 work" in fleet.edgectl("rollout", "watch", "web").stderr
 
 
+@pytest.mark.long
 def test_a_private_image_runs(fleet, tmp_path):
     """With one login for the fleet, at a registry with a CA of its own."""
     host = f"{fleet.prefix}.1"
@@ -334,6 +335,7 @@ def test_drift_is_repaired(fleet):
     assert fleet.containers("n3", "web") != [container]
 
 
+@pytest.mark.long
 def test_a_foreign_container_is_left_alone(fleet):
     """What carries no label of ours is not ours."""
     image = f"{fleet.registry}/web:1"

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from edge.services import addresses
-from tests.support import inside, labs
+from tests.support import inside
 from tests.support.labs import Lab, wait
 
 SITE = """
@@ -96,9 +96,9 @@ REFUSED = "7"
 
 
 @pytest.fixture(scope="module")
-def lab(tmp_path_factory) -> Iterator[Lab]:
+def lab(lab_pool, tmp_path_factory) -> Iterator[Lab]:
     """Two devices, and an image of Debian's Mosquitto."""
-    with labs.lab(tmp_path_factory.mktemp("functions"), "--nodes", "2") as made:
+    with lab_pool.lease(__file__, nodes=2) as made:
         root = tmp_path_factory.mktemp("mosquitto")
         fill(root, "mosquitto", "mosquitto_pub")
         words = ("/usr/sbin/mosquitto", "-c", "/broker.conf")
@@ -147,6 +147,7 @@ def test_each_message_is_a_run_hub_or_no_hub(lab: Lab) -> None:
     wait(lambda: lab.rows_or_none("ps"), "the hub to be back")
 
 
+@pytest.mark.long
 def test_a_function_hears_no_broker_that_it_may_not_call(lab: Lab) -> None:
     """Neither by the service's address, nor after `accepts` was withdrawn."""
 
@@ -217,6 +218,7 @@ def test_who_may_starts_a_function_by_name(lab: Lab) -> None:
     assert len(lab.rows("net", "ping", "tills/till", "own")) == 2
 
 
+@pytest.mark.long
 def test_nobody_else_does(lab: Lab, homes: dict[str, str]) -> None:
     """Not by any address or port of its device, and not while there are no rules."""
     home = homes["own"]
@@ -248,6 +250,7 @@ def test_nobody_else_does(lab: Lab, homes: dict[str, str]) -> None:
     wait(lambda: inside.run(*ask) == "own", "the rules to be back")
 
 
+@pytest.mark.long
 def test_what_was_signed_before_keeps_its_port(lab: Lab) -> None:
     """Until it is deployed again; with the line that the plan gives, also then."""
     ask = POST.format(f"{lab.address('n1')}:8097")

@@ -8,6 +8,8 @@ import pytest
 from tests.support import labs, sites
 from tests.support.labs import Lab, wait
 
+pytestmark = pytest.mark.long
+
 NODES = ("n1", "n2", "n3")
 NO_HUB = """
 nft add table inet nohub

@@ -61,9 +61,9 @@ user = "root"
 
 
 @pytest.fixture(scope="module")
-def fleet(tmp_path_factory):
+def fleet(lab_pool):
     """One device that holds a secret of the whole fleet's."""
-    with labs.lab(tmp_path_factory.mktemp("host"), "--nodes", "1") as lab:
+    with lab_pool.lease(__file__, nodes=1) as lab:
         value = lab.folder / "value"
         value.write_text(SECRET)
         lab.edgectl("secret", "set", "till/card", "--from-file", str(value), "--yes")
@@ -138,6 +138,7 @@ def test_nobody_reads_along_when_operators_reach_in(fleet, tmp_path):
     ]
 
 
+@pytest.mark.long
 def test_a_command_that_got_lost_is_missed(fleet, monkeypatch):
     """Who waited for its end would wait for ever."""
     monkeypatch.setenv("EDGE_HOME", fleet.environment["EDGE_HOME"])
@@ -171,6 +172,7 @@ run = { called = true }
 """
 
 
+@pytest.mark.long
 def test_a_volume_is_its_owners_from_before_a_first_run_to_after_the_end(fleet, bob):
     """Filled, used, saved and removed, with no container that runs."""
     (bob.folder / "in").mkdir(0o700)
@@ -191,6 +193,7 @@ def test_a_volume_is_its_owners_from_before_a_first_run_to_after_the_end(fleet, 
     bob.edgectl(*removal, "--yes")
 
 
+@pytest.mark.long
 def test_a_narrow_operator_reaches_no_volume_of_others(fleet, bob):
     """And nobody sees those that are no deployment's."""
     fleet.run("n1", "podman volume create tutti-till_old; podman volume create my-a_b")
@@ -263,6 +266,7 @@ def failing(fleet):
     fleet.edgectl("delete", "leaky", "--yes")
 
 
+@pytest.mark.long
 @pytest.mark.usefixtures("failing")
 def test_a_bundle_has_what_the_device_says_itself(fleet):
     """Its status, its decisions and its Podman; neither secrets nor log lines."""
@@ -375,6 +379,7 @@ def private(fleet):
     fleet.edgectl("deploy", fleet.manifest("private", PRIVATE), "--yes")
 
 
+@pytest.mark.long
 @pytest.mark.usefixtures("private")
 def test_port_forward_does_not_fall_back_to_the_devices_loopback(bob):
     """A container without a network has no ports."""
@@ -387,6 +392,7 @@ def test_port_forward_does_not_fall_back_to_the_devices_loopback(bob):
     bob.edgectl("delete", "peek")
 
 
+@pytest.mark.long
 @pytest.mark.usefixtures("private")
 @pytest.mark.parametrize(
     ("key", "lines"),
@@ -402,6 +408,7 @@ def test_edgectl_refuses_connections_beyond_the_scope(bob, key, lines):
     assert key in bob.edgectl("plan", bob.manifest("peek", PEEK + lines), code=4).stderr
 
 
+@pytest.mark.long
 @pytest.mark.usefixtures("private")
 def test_the_device_denies_probes_beyond_the_scope(fleet, bob):
     """A probe of the workload's own published port still passes."""
@@ -421,6 +428,7 @@ def test_the_device_denies_probes_beyond_the_scope(fleet, bob):
     bob.edgectl("delete", "probing")
 
 
+@pytest.mark.long
 def test_root_may_let_him_reach_the_device(fleet, bob):
     """It asks, because older versions cannot read that; his own folder is fine then."""
     wider = (*addition(bob), "--site", "lab", "--scope", "bobs", "--host")
@@ -430,6 +438,7 @@ def test_root_may_let_him_reach_the_device(fleet, bob):
     fleet.edgectl("delete", "peek")
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("who", ["bob", "fleet"])
 def test_a_device_gives_its_own_folders_to_nobody(fleet, bob, who):
     """Only it knows where they are; the deploy ends with its reason."""
@@ -441,6 +450,7 @@ def test_a_device_gives_its_own_folders_to_nobody(fleet, bob, who):
     fleet.edgectl("delete", "peek")
 
 
+@pytest.mark.long
 def test_a_monitor_sees_the_whole_device_and_no_secret(fleet):
     """Neither in the vault, nor in Podman's folders, nor through other processes."""
     fleet.edgectl("deploy", looking(fleet, "/"), "--yes")
@@ -455,6 +465,7 @@ def test_a_monitor_sees_the_whole_device_and_no_secret(fleet):
     fleet.edgectl("delete", "peek")
 
 
+@pytest.mark.long
 def test_who_follows_a_log_hears_on_after_a_restart(fleet):
     """Nothing is lost, and nothing comes twice."""
     words = [sys.executable, "-m", "edge.ctl.main", "logs", "-f", "till"]
@@ -472,6 +483,7 @@ def test_who_follows_a_log_hears_on_after_a_restart(fleet):
     following.stdout.close()
 
 
+@pytest.mark.long
 def test_it_is_seen_how_busy_the_device_is(fleet):
     """And its replicas; late in the story, so that it has told its figures."""
 

@@ -72,6 +72,7 @@ def edgectl(
     )
 
 
+@pytest.mark.long
 def test_an_image_gets_on_a_disk_after_two_questions(
     tmp_path: Path, device: str, made: Path, image: Path
 ) -> None:
@@ -148,6 +149,7 @@ def test_a_disk_with_larger_sectors_is_refused(tmp_path: Path, image: Path) -> N
     assert "its sectors have 4096 bytes" in done.stderr
 
 
+@pytest.mark.long
 def test_a_join_file_is_put_on_a_packed_image(tmp_path: Path, image: Path) -> None:
     """And the checksum beside it is that of the new file."""
     other = tmp_path / "other.toml"

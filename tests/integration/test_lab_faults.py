@@ -22,6 +22,8 @@ from edge.lab.substrate import Substrate
 from tests.support.lab_sockets import socket_in
 from tests.support.labs import python_environment
 
+pytestmark = pytest.mark.long
+
 NAME = "faulttest"
 SUBNET = "10.91.24.0/24"
 PROGRAM = "edge-node"  # the program `freeze` looks for; here something that counts

@@ -12,6 +12,8 @@ from edge.lab.network import cables, guests
 from edge.lab.substrate import Substrate
 from tests.support.labs import subnet
 
+pytestmark = pytest.mark.long
+
 NAME = "guesttest"
 CLIENT = "asks"
 

@@ -29,6 +29,8 @@ from edge.lab.registry.images import Settings
 from edge.lab.substrate import Substrate
 from tests.support.lab_sockets import socket_in
 
+pytestmark = pytest.mark.long
+
 SO_RCVBUFFORCE = 33  # asm-generic/socket.h: what root asks for, it gets
 NAME = "subtest"
 PATIENCE = 60.0  # seconds for anything real to happen

@@ -9,7 +9,7 @@ from tests.support import guests, labs
 from tests.support.guests import CARD, type_in
 from tests.support.labs import Lab, wait
 
-pytestmark = pytest.mark.timeout(1800)
+pytestmark = [pytest.mark.long, pytest.mark.timeout(1800)]
 BOOTS_WITHIN = 900.0  # seconds; a whole Debian, emulated on a busy machine
 SHOUTER = """name = "shout"
 [workload.shout]
@@ -80,7 +80,6 @@ def test_images_that_are_no_machine_are_refused_at_their_line(lab: Lab) -> None:
     assert f"edgectl image qemu {lab.registry}/other:1" in said
 
 
-@pytest.mark.long
 def test_the_till_keeps_its_sales_through_a_power_cut_without_the_hub(lab: Lab) -> None:
     """The manual's example; its secret is on no disk meanwhile."""
     guests.open_till(lab)
@@ -104,7 +103,6 @@ def test_the_till_keeps_its_sales_through_a_power_cut_without_the_hub(lab: Lab) 
     lab.edgectl("delete", "till")
 
 
-@pytest.mark.long
 def test_cloud_init_places_a_secret_and_writes_it_nowhere(lab: Lab) -> None:
     """Debian, unchanged; it calls a container by name as well."""
     lab.edgectl("image", "disk", str(guests.debian()), f"{lab.registry}/debian:12")

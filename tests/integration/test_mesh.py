@@ -13,6 +13,8 @@ import pytest
 from tests.support import labs, sites
 from tests.support.labs import Lab, wait
 
+pytestmark = pytest.mark.long
+
 SHOP = """
 name = "shop"
 
@@ -195,7 +197,6 @@ def test_they_find_each_other_at_addresses_nobody_knew(fleet):
     heal(fleet)
 
 
-@pytest.mark.long
 def test_a_cold_start_at_each_others_addresses(fleet):
     """All that disks remember leads to somebody else; mDNS finds them all the same."""
     cut(fleet)

@@ -26,6 +26,8 @@ from tests.bench import usage
 from tests.support import labs, sites
 from tests.support.labs import Lab, wait
 
+pytestmark = pytest.mark.long
+
 NODES = ("n1", "n2", "n3")
 PORT = 8445
 SHOP = """
@@ -179,7 +181,6 @@ def payload(lab: Lab, node: str) -> int:
     return int(found[2]) - HEADERS * int(found[1])
 
 
-@pytest.mark.long
 def test_a_quiet_site_costs_little(fleet):
     """Less than a kilobyte a second, and no process beside edge-node and its guard."""
     for node in NODES:

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 
 import pytest
 
-from tests.support import hearing, inside, labs
+from tests.support import hearing, inside
 from tests.support.labs import Lab, wait
 
 SHOP = """
@@ -107,9 +107,9 @@ class Fleet:
 
 
 @pytest.fixture(scope="module")
-def fleet(tmp_path_factory) -> Iterator[Fleet]:
+def fleet(lab_pool) -> Iterator[Fleet]:
     """Deployed, and every device knows where db is."""
-    with labs.lab(tmp_path_factory.mktemp("networking"), "--nodes", "2") as lab:
+    with lab_pool.lease(__file__, nodes=2) as lab:
         for name, text in (("shop", SHOP), ("reports", REPORTS)):
             lab.edgectl("deploy", lab.manifest(name, text))
         (near,) = [e["node"] for e in lab.rows("ps") if e["replica"] == "db.1"]
@@ -161,6 +161,7 @@ def test_between_devices_everything_is_sealed(fleet):
     assert b"HTTP/1" not in b"".join(between)
 
 
+@pytest.mark.long
 def test_who_asks_dns_alone_is_told_the_same(fleet):
     """Address and port of what it may call, and of nothing else."""
     ask = "timeout 5 busybox nslookup -type={} {} || echo none"
@@ -189,6 +190,7 @@ def test_people_see_who_calls_whom(fleet):
     assert 'add calls = ["shop/db"] to [workload.weekly] of reports' in said
 
 
+@pytest.mark.long
 def test_people_try_a_call(fleet):
     """As the container would make it: its device's own programs are not let in."""
     lab = fleet.lab
@@ -240,6 +242,7 @@ def test_every_device_answers_on_a_port_of_the_site(fleet):
     assert fleet.asked(far, "reports/weekly", outside) == DB
 
 
+@pytest.mark.long
 def test_the_network_is_told_where_ports_are(fleet):
     """Once an operator wants it; every device of the site will do."""
     lab = fleet.lab
@@ -313,6 +316,7 @@ def test_who_slipped_through_is_thrown_out(fleet):
     assert [each.result().split() for each in trying] == [["through", "ended"]] * 2
 
 
+@pytest.mark.long
 def test_an_answer_that_was_begun_is_finished(fleet):
     """Whoever asked before a new version came hears the end of it."""
     lab = fleet.lab
@@ -329,6 +333,7 @@ def test_an_answer_that_was_begun_is_finished(fleet):
     lab.edgectl("delete", "slow")
 
 
+@pytest.mark.long
 def test_who_gives_itself_an_address_of_others_is_not_heard(fleet):
     """It has the rights of nobody else."""
     near = fleet.near
@@ -340,6 +345,7 @@ def test_who_gives_itself_an_address_of_others_is_not_heard(fleet):
     assert fleet.asked(near, "shop/web", "http://db/") == DB
 
 
+@pytest.mark.long
 def test_odd_questions_end_no_dns_server(fleet):
     """Neither nonsense, nor much of it, nor an answer that nobody asked for."""
     script = fleet.lab.folder / "odd.py"
@@ -363,6 +369,7 @@ for each in watched.items():
 """
 
 
+@pytest.mark.long
 def test_a_container_starts_behind_its_rules(fleet):
     """What it may do stands before its cable does."""
     lab, text = fleet.lab, 'name = "late"\n[workload.w]\nimage = "REGISTRY/web:1"\n'

@@ -4,7 +4,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.support import hands, labs
+from tests.support import hands
 from tests.support.labs import Lab, wait
 
 WEB = """
@@ -28,9 +28,9 @@ WITHIN = 180.0
 
 
 @pytest.fixture(scope="module")
-def lab(tmp_path_factory) -> Iterator[Lab]:
+def lab(lab_pool) -> Iterator[Lab]:
     """Two devices; n2 reaches neither hub nor broker."""
-    with labs.lab(tmp_path_factory.mktemp("passage"), "--nodes", "2") as made:
+    with lab_pool.lease(__file__, nodes=2) as made:
         places = ", ".join(f"{made.prefix}.{number}" for number in (2, 3))
         rules = NO_WAY.format(places=places)
         made.run("n2", f"nft -f - <<'X'\n{rules}\nX")
@@ -52,6 +52,7 @@ def test_a_device_is_passed_on(lab: Lab) -> None:
     assert lab.fetch("n2") == "web 1 on web-n2"
 
 
+@pytest.mark.long
 def test_a_newcomer_is_passed_on(lab: Lab) -> None:
     """Whoever adds it names a neighbour as its hub."""
     hands.end_daemon(lab, "n2")

@@ -12,6 +12,8 @@ from tests.support import labs, rollouts
 from tests.support.labs import Lab, wait
 from tests.support.revisions import release
 
+pytestmark = pytest.mark.long
+
 NODES = ("n1", "n2", "n3")
 WEB = """
 name = "web"

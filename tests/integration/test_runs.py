@@ -5,7 +5,7 @@ from datetime import UTC, datetime
 
 import pytest
 
-from tests.support import labs, sites
+from tests.support import sites
 from tests.support.labs import Lab, wait
 
 NODES = ("n1", "n2", "n3")
@@ -18,9 +18,9 @@ image = "REGISTRY/web:1"
 
 
 @pytest.fixture(scope="module")
-def lab(tmp_path_factory) -> Iterator[Lab]:
+def lab(lab_pool) -> Iterator[Lab]:
     """Three devices, which vote on what must not run twice."""
-    with labs.lab(tmp_path_factory.mktemp("runs"), "--nodes", "3") as made:
+    with lab_pool.lease(__file__, nodes=3) as made:
         yield made
 
 
@@ -59,6 +59,7 @@ def test_a_job_that_fails_is_tried_as_often_as_it_may(lab: Lab) -> None:
     lab.edgectl("delete", "fails")
 
 
+@pytest.mark.long
 def test_a_job_that_floods_its_output_is_stopped_while_it_writes(lab: Lab) -> None:
     """It would never end by itself, and what it wrote is gone."""
     flood = "busybox dd if=/dev/zero of=/run/edge/out/flood.bin bs=1M count=100"
@@ -69,6 +70,7 @@ def test_a_job_that_floods_its_output_is_stopped_while_it_writes(lab: Lab) -> No
     lab.edgectl("delete", "flood")
 
 
+@pytest.mark.long
 def test_a_job_runs_by_the_clock(lab: Lab) -> None:
     """A deploy waits for its image only, and every minute is one run."""
     path = job(lab, "clock", 'echo "$EDGE_RUN"', 'run = { at = "* * * * *" }')
@@ -133,6 +135,7 @@ run = {}
 """
 
 
+@pytest.mark.long
 def test_a_workflow_survives_a_power_cut_in_its_second_step(lab: Lab) -> None:
     """The first one is not repeated, and what it made reaches the last."""
     lab.edgectl("deploy", lab.manifest("evening", EVENING))
@@ -158,6 +161,7 @@ def test_a_workflow_survives_a_power_cut_in_its_second_step(lab: Lab) -> None:
     wait(lambda: not list(lab.state.rglob("handed/evening")), "its outputs to go")
 
 
+@pytest.mark.long
 def test_a_shop_rests_outside_of_its_hours(lab: Lab) -> None:
     """Its container is stopped, and goes on when they begin."""
     hour = (datetime.now(UTC).hour + 12) % 24
@@ -172,6 +176,7 @@ def test_a_shop_rests_outside_of_its_hours(lab: Lab) -> None:
     lab.edgectl("delete", "shop")
 
 
+@pytest.mark.long
 def test_a_strict_job_is_not_begun_again_elsewhere(lab: Lab) -> None:
     """Whoever has it next heard from the voters that it was."""
     lab.edgectl("site", "voters", "lab", "--set", ",".join(NODES))
@@ -192,6 +197,7 @@ def test_a_strict_job_is_not_begun_again_elsewhere(lab: Lab) -> None:
     lab.edgectl("delete", "pay")
 
 
+@pytest.mark.long
 def test_a_lost_device_takes_no_work_along_that_was_done(lab: Lab) -> None:
     """Its neighbours heard so. What was under way one starts again, without a hub."""
     lab.edgectl("deploy", job(lab, "done", "busybox sleep 2"))

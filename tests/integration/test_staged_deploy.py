@@ -10,7 +10,7 @@ from dataclasses import dataclass
 
 import pytest
 
-from tests.support import clients, labs, rollouts
+from tests.support import clients, rollouts
 from tests.support.labs import Lab, wait
 
 NODES = ("n1", "n2", "n3")
@@ -26,11 +26,7 @@ failover = "available"
 resources = { memory = "32MiB", cpus = 0.25 }
 health = { http = "http://:80/healthz", every = "200ms", fail_after = 3 }
 """
-PHASES = (
-    pytest.param("canary", marks=pytest.mark.long),
-    "rest",
-    pytest.param("last", marks=pytest.mark.long),
-)
+PHASES = ("canary", "rest", "last")
 ROLLOUT = """
 [rollout]
 strategy = "canary"
@@ -79,9 +75,9 @@ class Story:
 
 
 @pytest.fixture(scope="module")
-def story(tmp_path_factory):
+def story(lab_pool):
     """Three devices that run version 1."""
-    with labs.lab(tmp_path_factory.mktemp("staged"), "--nodes", "3") as lab:
+    with lab_pool.lease(__file__, nodes=3) as lab:
         story = Story(lab, newest=0)
         lab.edgectl("deploy", story.manifest("1", rollout=""), "--yes")
         story.settle()
@@ -135,6 +131,7 @@ def test_a_good_version_reaches_all_and_a_bad_one_is_taken_back(story):
     assert f"version {story.good} runs again" in said
 
 
+@pytest.mark.long
 def test_what_was_taken_back_may_be_tried_again(story):
     """The same manifest is the next version: the registry may have been to blame."""
     path = story.manifest("bad")
@@ -145,12 +142,14 @@ def test_what_was_taken_back_may_be_tried_again(story):
     story.settle()
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("phase", PHASES)
 def test_the_hub_is_killed_in_the_middle_of_a_good_version(story, phase):
     """Deploy goes on watching, and so does the hub."""
     good(story, phases(story)[phase], lambda: restart(story.lab, "hub"))
 
 
+@pytest.mark.long
 def test_the_hub_is_killed_in_the_middle_of_a_bad_version(story):
     """The canary goes back alone; the verdict is reached when it is back."""
     bad(story, lambda: story.tried, lambda: restart(story.lab, "hub"))
@@ -162,6 +161,7 @@ def test_the_hub_is_killed_when_it_goes_back(story):
     bad(story, lambda: gone_back(story), lambda: restart(story.lab, "hub"))
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("phase", PHASES)
 def test_a_device_loses_its_power_in_the_middle_of_a_good_version(story, phase):
     """The one that changes: it starts again in its new version, and proves it."""
@@ -175,11 +175,13 @@ def test_a_device_loses_its_power_with_a_bad_version(story):
     bad(story, lambda: story.tried, lambda: power_cut(story, story.tried))
 
 
+@pytest.mark.long
 def test_a_device_loses_its_power_while_it_goes_back(story):
     """It finishes after its boot."""
     bad(story, lambda: gone_back(story), lambda: power_cut(story, story.tried))
 
 
+@pytest.mark.long
 def test_a_canary_that_is_cut_off_goes_back_alone(story):
     """No hub and no broker: one device had it, and says so when they are back."""
     lab = story.lab
@@ -195,6 +197,7 @@ def test_a_canary_that_is_cut_off_goes_back_alone(story):
     bad(story, lambda: story.tried, cut_off)
 
 
+@pytest.mark.long
 def test_a_resume_goes_on_without_the_canary_that_failed(story):
     """The next wave believes the operator's word, and pauses at its own failure."""
     limits = ROLLOUT.replace('"rollback"', '"pause"')

@@ -126,6 +126,7 @@ class Person:
         return os.waitstatus_to_exitcode(os.waitpid(self.pid, 0)[1])
 
 
+@pytest.mark.long
 def test_a_person_at_a_terminal_sees_no_difference(home):
     """Questions, a hidden passphrase, Ctrl-Z and `fg`, Ctrl-C."""
     phrase = home / "phrase"

@@ -20,6 +20,8 @@ from tests.support import builders, labs, sites
 from tests.support.labs import Lab, wait
 from tests.support.revisions import release
 
+pytestmark = pytest.mark.long
+
 WEB = """
 name = "web"
 

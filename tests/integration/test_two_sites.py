@@ -112,6 +112,7 @@ def test_what_is_not_opened_stays_closed(lab: Lab) -> None:
         assert asked(lab, node, "daily", "http://cache/") == ""
 
 
+@pytest.mark.long
 def test_a_relay_that_ended_is_back(lab: Lab) -> None:
     """It has forgotten who is where, and hears it from those who go on talking."""
     ours = f"$(ip netns pids {lab.name}-hub)"
@@ -122,6 +123,7 @@ def test_a_relay_that_ended_is_back(lab: Lab) -> None:
     assert lab.run("hub", f"{find}; true") not in {"", before}
 
 
+@pytest.mark.long
 def test_a_neighbour_takes_the_way_of_a_lost_device(lab: Lab) -> None:
     """The hub sees the loss, and tells both sites who meets there now."""
     lab.lab("kill", "n4")

@@ -15,6 +15,8 @@ from edge.lab import power, state
 from tests.support import images
 from tests.support.labs import Lab, lab, python_environment, wait
 
+pytestmark = pytest.mark.long
+
 NAME = "blank"
 WATCHDOG = 6_000_000  # microseconds; systemd's own unit
 

@@ -15,7 +15,6 @@ from edge import manifest as manifests
 from edge.ctl.fleet.fleet import open_fleet
 from edge.ctl.registry.asking import Desk
 from edge.placement import platforms
-from tests.support import labs
 from tests.support.labs import Lab, wait
 
 PLAIN = """
@@ -29,9 +28,9 @@ failover = "none"
 
 
 @pytest.fixture(scope="module")
-def lab(tmp_path_factory):
+def lab(lab_pool):
     """A device alone."""
-    with labs.lab(tmp_path_factory.mktemp("workloads"), "--nodes", "1") as made:
+    with lab_pool.lease(__file__, nodes=1) as made:
         yield made
 
 

@@ -56,6 +56,7 @@ def test_odd_names_are_no_keys(name):
     assert not keys.is_key(name)
 
 
+@pytest.mark.long
 def test_the_manual_has_the_table_of_today():
     """`./dev python -m tests.telemetry_keys` writes it."""
     manual = telemetry_keys.MANUAL.read_text(encoding="utf-8")

@@ -52,6 +52,7 @@ def test_every_topic_has_a_channel() -> None:
     assert strings - NOT_ONE == set(WHOLE["channels"])
 
 
+@pytest.mark.long
 def test_the_file_is_of_today() -> None:
     """`./dev python -m tests.asyncapi` writes it anew."""
     assert FILE.read_text() == written(), "run ./dev python -m tests.asyncapi"

@@ -1,0 +1,115 @@
+"""The parts of `./dev night`: every `long` test, and more seeds for the random tests.
+
+A release needs all parts to pass. `dev` installs packages by the name of the part.
+"""
+
+from dataclasses import dataclass
+
+
+@dataclass(frozen=True, slots=True)
+class Part:
+    """Steps that run one after another, independently of the other parts."""
+
+    minutes: int
+    """An estimate for two idle cores. Split a part that takes more than 30."""
+    summary: str
+    steps: tuple[str, ...]
+
+
+def integration(names: str) -> tuple[str]:
+    """Return the step that runs all tests of some files in tests/integration."""
+    files = (f"tests/integration/test_{name}.py" for name in names.split())
+    return (f"integration-long {' '.join(files)}",)
+
+
+def firmware(names: str) -> tuple[str]:
+    """Return the step that runs all tests of some files in tests/firmware."""
+    files = (f"tests/firmware/test_{name}.py" for name in names.split())
+    return (f"_firmware {' '.join(files)}",)
+
+
+PARTS = {
+    "unit": Part(10, "unit tests with new examples", ("unit-long", "untested")),
+    "adversary": Part(10, "100,000 forged messages", ("adversary",)),
+    "sim-general": Part(10, "simulated faults and packet loss", ("sim", "sim-quiet")),
+    "sim-sites": Part(20, "simulated sites", ("sim-sites 1000",)),
+    "sim-strict-1": Part(20, "simulated strict leases", ("sim-strict 1500",)),
+    "sim-strict-2": Part(20, "the same with other seeds", ("sim-strict 1500",)),
+    "sim-jobs": Part(20, "simulated jobs", ("sim-jobs 1000",)),
+    "sim-rollouts": Part(15, "simulated rollouts", ("sim-rollouts 300",)),
+    "rollouts": Part(
+        10,
+        "canary and blue-green rollouts under faults",
+        integration("staged_deploy rollouts trials blue_green blue_green_site"),
+    ),
+    "workloads": Part(
+        15,
+        "Compose, volumes, autoscaling, VMs, the examples and the demo",
+        integration("data compose examples fleet workloads scaling machines demo"),
+    ),
+    "jobs": Part(10, "jobs and functions", integration("runs runs_power functions")),
+    "failover": Part(
+        15,
+        "failover, gossip and alerts",
+        integration("alerts failover each_site mesh mesh_flood hearsay"),
+    ),
+    "network": Part(
+        10,
+        "network policy, site gateways, the hub proxy and IPv6",
+        integration("networking two_sites passage ipv6_fleet ipv6_ports"),
+    ),
+    "faults": Part(
+        15,
+        "damaged devices, outages, and the lab itself",
+        integration(
+            "bad_days bad_devices unattended lab_faults lab_substrate lab_guests"
+        ),
+    ),
+    "hubs": Part(
+        25,
+        "several hubs, restored and moved hubs, external brokers",
+        integration("hubs_lab moved_hub hub_restores other_brokers"),
+    ),
+    "operator": Part(
+        10,
+        "the dashboard, remote access and edgectl",
+        integration("browser pictures host_access standby"),
+    ),
+    "registries": Part(
+        15,
+        "registries and common container images",
+        integration("usual_deploys usual_images odd_registries"),
+    ),
+    "upgrade": Part(
+        20,
+        "upgrades from earlier releases, and installation with pip",
+        integration("upgrade pip distribution"),
+    ),
+    "interop": Part(25, "third-party programs", ("interop",)),
+    "chaos": Part(15, "ten minutes of random faults in a lab", ("chaos 600",)),
+    "rounds": Part(20, "50 failovers of a strict replica", ("rounds 50",)),
+    "debian-12": Part(25, "the package on Debian 12", ("debian-test -k bookworm",)),
+    "debian-13": Part(
+        25, "the package on Debian 13", ("""debian-test -k "'not bookworm'" """,)
+    ),
+    "debian-install": Part(
+        30, "docs/install.md on bare Debian machines", integration("bare_debian")
+    ),
+    "image-build": Part(
+        20,
+        "building, flashing and booting a device image",
+        (*integration("image_flash image_boot"), *firmware("page arm64")),
+    ),
+    "image-devices": Part(30, "faults on booted images", firmware("image")),
+    "image-boards": Part(20, "Wi-Fi and USB on a booted image", firmware("boards")),
+    "image-arm64": Part(20, "the arm64 image, emulated", ("image-test-arm64",)),
+}
+
+
+def usage() -> str:
+    """Return the list of parts."""
+    rows = (
+        f"{name:<16}{part.minutes:>7}  {part.summary}" for name, part in PARTS.items()
+    )
+    header = f"{'PART':<16}MINUTES  CONTENT"
+    return "\n".join(("usage: ./dev night PART... | all", "", header, *rows))
