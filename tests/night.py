@@ -68,7 +68,7 @@ PARTS = {
     "hubs": Part(
         25,
         "several hubs, restored and moved hubs, external brokers",
-        integration("hubs_lab moved_hub hub_restores other_brokers"),
+        integration("hubs_lab moved_hub hub hub_address hub_restores other_brokers"),
     ),
     "operator": Part(
         10,

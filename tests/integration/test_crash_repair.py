@@ -5,6 +5,8 @@ import signal
 import time
 from pathlib import Path
 
+import pytest
+
 from edge.model import Health, Port
 from node.containers import container_spec
 from node.containers.actions import Stop
@@ -47,6 +49,7 @@ async def crash(device: Device, wanted: Replica) -> Container:
     raise AssertionError(f"neither repaired nor given up: {now}")
 
 
+@pytest.mark.long
 async def test_a_start_by_the_daemon_gives_podman_its_repairs_back(device, web):
     """Podman gives up after its tries; the daemon's start resets its count."""
     wanted = replica(web, command=SLEEP)

@@ -80,6 +80,7 @@ def test_a_hub_is_adopted_once_and_by_its_code(fresh):
     assert fresh.post(thief, Tutti_Adoption=fresh.code)[0] == 403
 
 
+@pytest.mark.long
 def test_the_fingerprint_is_of_the_certificate_it_shows(fresh):
     """What `edgectl hub adopt` compares."""
     shown = tls.peer_certificate("127.0.0.1", fresh.site.port, timeout=PATIENCE)
@@ -104,6 +105,7 @@ async def test_a_deploy_reaches_a_device_and_its_report_comes_back(hub):
         hub.until("web runs", lambda: replicas(hub) == [("n1", "running", True)])
 
 
+@pytest.mark.long
 async def test_devices_hear_of_a_deploy_before_it_is_signed(hub):
     """So Podman's service has started when the work arrives."""
     certificate = hub.enrol(N1)
@@ -153,6 +155,7 @@ async def test_a_revoked_device_is_cut_off(hub):
     hub.until("n1 is revoked", lambda: nodes(hub)["n1"] == "revoked")
 
 
+@pytest.mark.long
 async def test_a_revocation_is_in_force_after_a_crash(hub):
     """The list is made from the database whenever the hub starts."""
     certificate = hub.enrol(N1)
@@ -170,6 +173,7 @@ async def test_a_revocation_is_in_force_after_a_crash(hub):
         assert broker.counters["connected"] == 0
 
 
+@pytest.mark.long
 async def test_a_wiped_broker_is_whole_again(hub):
     """Killed, its database deleted: devices and hub come back by themselves."""
     certificate = hub.enrol(N1)
@@ -221,6 +225,7 @@ def test_a_join_token_is_good_for_what_the_operator_signed(hub):
     assert hub.enrol(N1, voucher="one")  # who is in already may ask again
 
 
+@pytest.mark.long
 def test_a_name_belongs_to_who_had_it_first(hub):
     """Even with a good token."""
     hub.enrol(N1)
@@ -246,6 +251,7 @@ def alarm(hub: RealHub) -> str:
     return hub.ask("GET", "/v1/nodes")[1]["nodes"][0]["alarm"]
 
 
+@pytest.mark.long
 async def test_a_dashboard_sees_telemetry_and_nothing_else(hub):
     """By a certificate an operator asked for."""
     wall, seed = Device("wall"), Device("wall").tls
@@ -312,6 +318,7 @@ def another_broker(hub: RealHub) -> Iterator[subprocess.Popen[bytes]]:
         process.terminate()
 
 
+@pytest.mark.long
 async def test_anothers_broker_serves_as_well(apart):
     """Deploy, report, and a thief is cut off although nobody gave it the list."""
     certificate, second = apart.enrol(N1), apart.enrol(N2)
@@ -381,6 +388,7 @@ def test_a_damaged_database_is_told_and_nothing_is_touched(fresh):
     assert database.read_bytes() == b"x" * 8192
 
 
+@pytest.mark.long
 def test_a_port_that_is_taken_is_named(fresh):
     """Not a traceback."""
     other = fresh.site.folder / "other"

@@ -79,6 +79,7 @@ def follow(hub: RealHub, number: int) -> None:
         subprocess.run(["sh", "-exc", here], env=told, cwd=ROOT, check=True)
 
 
+@pytest.mark.long
 async def test_devices_follow_a_hub_that_moved(hub, tmp_path):
     """As the page says: the old machine hands them on to the new one."""
     certificate = hub.enrol(N1)

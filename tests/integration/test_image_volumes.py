@@ -139,6 +139,7 @@ async def test_a_secret_rotation_keeps_the_data_under_start_first(device, image)
     assert read(device, rotated) == "rows"
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("done", [1, 2, 3])
 async def test_an_interrupted_update_keeps_the_data(device, image, done):
     """The daemon ends after the create, the stop or the start."""
@@ -161,6 +162,7 @@ async def test_two_replicas_do_not_share_their_data(device, image):
     assert (read(device, one), read(device, two)) == ("one", "two")
 
 
+@pytest.mark.long
 async def test_start_first_gets_a_fresh_volume_and_a_rollback_the_old(device, image):
     """After the rollback, the old volume is the current one again."""
     await started(device, db(image), "old")
@@ -175,6 +177,7 @@ async def test_start_first_gets_a_fresh_volume_and_a_rollback_the_old(device, im
     assert await contents(device) == ["new", "old"]
 
 
+@pytest.mark.long
 async def test_blue_and_green_keep_their_own_data_through_a_rotation(device, image):
     """Blue's container is from an earlier, identical revision."""
     secrets = {"token": "$TOKEN"}
@@ -190,6 +193,7 @@ async def test_blue_and_green_keep_their_own_data_through_a_rotation(device, ima
     assert (read(device, blue), read(device, green)) == ("blue", "green")
 
 
+@pytest.mark.long
 async def test_volumes_without_files_do_not_pile_up(device, image):
     """Many images declare a folder that they never write to."""
     for version in (1, 2, 3):
