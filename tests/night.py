@@ -40,13 +40,16 @@ PARTS = {
     "rollouts": Part(
         10,
         "canary and blue-green rollouts under faults",
-        integration("staged_deploy rollouts trials blue_green blue_green_site"),
+        integration(
+            "staged_deploy rollouts trials blue_green blue_green_site ctl_rollout"
+        ),
     ),
     "workloads": Part(
         15,
-        "Compose, volumes, autoscaling, VMs, the examples and the demo",
-        integration("data compose examples fleet workloads scaling machines demo"),
+        "Compose, autoscaling, VMs, the examples and the demo",
+        integration("compose examples fleet workloads scaling machines demo"),
     ),
+    "volumes": Part(10, "volumes and their data", integration("data image_volumes")),
     "jobs": Part(10, "jobs and functions", integration("runs runs_power functions")),
     "failover": Part(
         15,
@@ -56,7 +59,7 @@ PARTS = {
     "network": Part(
         10,
         "network policy, site gateways, the hub proxy and IPv6",
-        integration("networking two_sites passage ipv6_fleet ipv6_ports"),
+        integration("networking two_sites passage ipv6_fleet ipv6_ports discovery"),
     ),
     "faults": Part(
         15,
@@ -65,20 +68,21 @@ PARTS = {
             "bad_days bad_devices unattended lab_faults lab_substrate lab_guests"
         ),
     ),
-    "hubs": Part(
-        25,
-        "several hubs, restored and moved hubs, external brokers",
-        integration("hubs_lab moved_hub hub hub_address hub_restores other_brokers"),
+    "hub": Part(
+        15,
+        "one hub: crashes, restores, moves and external brokers",
+        integration("moved_hub hub hub_address hub_restores other_brokers"),
     ),
+    "hubs": Part(20, "leader election among several hubs", integration("hubs_lab")),
     "operator": Part(
         10,
-        "the dashboard, remote access and edgectl",
-        integration("browser pictures host_access standby"),
+        "the dashboard, remote access, permissions and edgectl",
+        integration("browser pictures host_access standby newcomers read_access"),
     ),
     "registries": Part(
         15,
         "registries and common container images",
-        integration("usual_deploys usual_images odd_registries"),
+        integration("usual_deploys usual_images odd_registries pulls image_collection"),
     ),
     "upgrade": Part(
         20,

@@ -19,6 +19,8 @@ from edge.ctl.fleet.fleet import open_fleet
 from edge.rollout.shapes import Rollout, Wave
 from tests.support import hubs, puppets, registries
 
+pytestmark = pytest.mark.long
+
 NODES = ("n1", "n2", "n3")
 LIMITS = Rollout(
     strategy="canary",

@@ -105,6 +105,7 @@ def test_nobody_there_is_an_empty_answer():
     assert found(1)[0] == []
 
 
+@pytest.mark.long
 def test_many_answers_are_bounded():
     """Forty hubs of one fleet are a lie; as many as the limit are looked at."""
     with advertising("shop", 40):

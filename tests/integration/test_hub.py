@@ -235,6 +235,7 @@ def test_a_name_belongs_to_who_had_it_first(hub):
     assert reason(posted) == "name-taken"
 
 
+@pytest.mark.long
 async def test_a_copied_key_is_an_alarm(hub):
     """Two machines with one disk."""
     certificate = hub.enrol(N1)
@@ -355,6 +356,7 @@ def test_sigterm_ends_it_at_once(hub):
         os.kill(hub.broker_pid(), 0)
 
 
+@pytest.mark.long
 def test_a_hub_started_by_hand_has_room_for_connections(fresh):
     """A shell allows 1,024 files: one address could keep the hub from opening any."""
     fresh.site.stop()
@@ -368,6 +370,7 @@ def test_a_hub_started_by_hand_has_room_for_connections(fresh):
     assert now > 2 * Crowd().address_max
 
 
+@pytest.mark.long
 def test_a_second_hub_on_the_same_folder_is_refused(fresh):
     """And so is a second init."""
     assert run(fresh, "run")[0] == 1

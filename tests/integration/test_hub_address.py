@@ -11,6 +11,8 @@ from typing import Any
 
 import pytest
 
+pytestmark = pytest.mark.long
+
 ROOT = Path(__file__).parents[2]
 MACHINE = f"tutti-address-{os.getpid()}"
 HOME = "192.168.1.5"
@@ -171,7 +173,6 @@ def reached(host: str) -> bool:
     return b'"broker"' in answer.stdout
 
 
-@pytest.mark.long
 def test_a_hub_is_adopted_by_a_name_that_it_did_not_know(tmp_path):
     """Root signs what the operator typed, and the hub's certificate takes it up."""
     with name_server(HOME), running(tmp_path, "--url", "https://172.17.0.1:8443") as it:

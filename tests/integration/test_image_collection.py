@@ -66,6 +66,7 @@ async def test_an_image_that_only_we_know_goes(device, push):
     assert await device.runtime.discard(image_id, {image.reference})
 
 
+@pytest.mark.long
 async def test_an_image_is_fetched_again_after_it_went(device, push):
     """A version that comes back runs."""
     image = push("again")
@@ -74,6 +75,7 @@ async def test_an_image_is_fetched_again_after_it_went(device, push):
     assert (await device.running(replica(image))).image_id == image_id
 
 
+@pytest.mark.long
 async def test_an_image_that_came_by_two_of_our_names_goes(device, push):
     """One copy of it in two repositories."""
     image = push("twin")
@@ -116,6 +118,7 @@ async def test_an_image_that_a_container_uses_stays(device, push):
     assert await device.runtime.discard(image_id, {image.reference})
 
 
+@pytest.mark.long
 async def test_what_was_built_on_ours_works_on(device, push):
     """Layers that others use are theirs as well."""
     image = push("base")
@@ -130,6 +133,7 @@ async def test_what_was_built_on_ours_works_on(device, push):
     )
 
 
+@pytest.mark.long
 async def test_what_the_daemon_fetched_goes_an_hour_after_its_last_need(
     device, push, folder
 ):

@@ -18,6 +18,8 @@ from edge.image.layout import gpt, packing
 from tests.support import images
 from tests.support.labs import python_environment
 
+pytestmark = pytest.mark.long
+
 GIB = 1024**3
 
 
@@ -72,7 +74,6 @@ def edgectl(
     )
 
 
-@pytest.mark.long
 def test_an_image_gets_on_a_disk_after_two_questions(
     tmp_path: Path, device: str, made: Path, image: Path
 ) -> None:
@@ -100,7 +101,6 @@ def test_another_name_at_the_second_question_ends_it(
         assert file.read(GIB // 1024) == bytes(GIB // 1024)
 
 
-@pytest.mark.long
 def test_a_script_names_the_device_twice(
     tmp_path: Path, device: str, image: Path
 ) -> None:
@@ -149,7 +149,6 @@ def test_a_disk_with_larger_sectors_is_refused(tmp_path: Path, image: Path) -> N
     assert "its sectors have 4096 bytes" in done.stderr
 
 
-@pytest.mark.long
 def test_a_join_file_is_put_on_a_packed_image(tmp_path: Path, image: Path) -> None:
     """And the checksum beside it is that of the new file."""
     other = tmp_path / "other.toml"

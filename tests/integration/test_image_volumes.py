@@ -120,6 +120,7 @@ async def test_data_survives_an_update_and_a_removal(device, image):
     assert read(device, db(image, 4)) == "rows"
 
 
+@pytest.mark.long
 async def test_data_survives_the_repair_of_a_container(device, image):
     """Its monitor and its process were killed, so it is removed and created again."""
     old = await started(device, db(image), "rows")
@@ -130,6 +131,7 @@ async def test_data_survives_the_repair_of_a_container(device, image):
     assert read(device, db(image)) == "rows"
 
 
+@pytest.mark.long
 async def test_a_secret_rotation_keeps_the_data_under_start_first(device, image):
     """No plan warns of it. The container is from an earlier, identical revision."""
     old = replace(db(image, secrets={"token": "$TOKEN"}), secrets="one")
@@ -203,6 +205,7 @@ async def test_volumes_without_files_do_not_pile_up(device, image):
     assert device.box.podman("volume", "ls", "-q") == ""
 
 
+@pytest.mark.long
 async def test_a_container_that_cannot_be_created_leaves_no_volume(device, image):
     """Placement would take it for data."""
     broken = db(image, volumes=(Volume(source="/no/such/folder", target="/x"),))
@@ -211,6 +214,7 @@ async def test_a_container_that_cannot_be_created_leaves_no_volume(device, image
     assert await device.runtime.volumes() == ()
 
 
+@pytest.mark.long
 async def test_a_standby_device_gets_no_volume(device, image):
     """It only fetches the image; a container that an older release prepared goes."""
     create_as_before(device, db(image))
@@ -224,6 +228,7 @@ async def test_a_standby_device_gets_no_volume(device, image):
     assert device.box.podman("volume", "ls", "-q") == ""
 
 
+@pytest.mark.long
 async def test_runs_of_a_job_start_empty_and_leave_nothing(device, image):
     """Each run would otherwise leave a volume, or see the files of the one before."""
     for run in ("db/db@1", "db/db@2"):
@@ -237,12 +242,14 @@ async def test_runs_of_a_job_start_empty_and_leave_nothing(device, image):
         assert device.box.podman("volume", "ls", "-q") == ""
 
 
+@pytest.mark.long
 async def test_tmpfs_on_the_path_opts_out(device, image):
     """Nothing is kept."""
     await started(device, db(image, tmpfs=(Tmpfs(target=DATA),)), "scratch")
     assert device.box.podman("volume", "ls", "-q") == ""
 
 
+@pytest.mark.long
 async def test_a_named_volume_added_later_leaves_the_old_one_listed(device, image):
     """It comes back when the named volume is taken out again."""
     await started(device, db(image), "old")
@@ -263,6 +270,7 @@ async def test_an_anonymous_volume_is_adopted_without_a_restart(device, image):
     assert await contents(device) == ["rows"]
 
 
+@pytest.mark.long
 async def test_an_anonymous_volume_outlives_its_container_until_removed(device, image):
     """The container is removed before the daemon has ever observed it."""
     await start_as_before(device, db(image), "rows")
@@ -281,6 +289,7 @@ async def test_an_anonymous_volume_outlives_its_container_until_removed(device, 
     assert device.box.podman("ps", "--all", "-q") == ""
 
 
+@pytest.mark.long
 async def test_an_update_that_the_older_release_began_keeps_the_data(device, image):
     """It created the new container with an empty anonymous volume."""
     await start_as_before(device, db(image), "rows")
@@ -290,6 +299,7 @@ async def test_an_update_that_the_older_release_began_keeps_the_data(device, ima
     assert len(await device.runtime.volumes()) == 1
 
 
+@pytest.mark.long
 async def test_no_data_is_lost_by_a_rollback_of_the_daemon(device, image):
     """The older release replaces the container, and would delete the adopted volume."""
     await start_as_before(device, db(image), "before")
@@ -302,6 +312,7 @@ async def test_no_data_is_lost_by_a_rollback_of_the_daemon(device, image):
     assert await contents(upgraded) == ["before", "meanwhile"]
 
 
+@pytest.mark.long
 async def test_a_relative_volume_path_is_kept_too(device):
     """`VOLUME data` is valid in a Dockerfile."""
     changes = ("CMD " + words(SLEEP), f"VOLUME {DATA.lstrip('/')}")

@@ -97,6 +97,7 @@ def test_whoever_holds_a_leaked_join_file_gets_no_secret(shop):
     assert "approve" not in shop.ec(*SET, given=b"3").stderr
 
 
+@pytest.mark.long
 def test_a_narrow_operators_label_stops_no_rotation(shop):
     """The approval keeps its own scope, whoever changes labels."""
     bob = shop.operator("bob", "--site", "lab", "--scope", "bobs")
@@ -106,6 +107,7 @@ def test_a_narrow_operators_label_stops_no_rotation(shop):
     shop.site.until("n1 holds it", lambda: shop.held("n1")["n1"] == {"till/card": b"4"})
 
 
+@pytest.mark.long
 def test_whoever_takes_a_name_gets_no_secret_that_waited_for_it(shop):
     """It was set for the whole fleet; a person who means bob sets it again."""
     words = ("secret", "set", "sensor/token", "--from-file", "-", "--yes")
@@ -128,6 +130,7 @@ def test_whoever_takes_a_name_gets_no_secret_that_waited_for_it(shop):
     shop.site.until("n1 holds what was meant", is_there)
 
 
+@pytest.mark.long
 def test_a_narrow_operators_plan_refuses_what_its_deploy_would(shop):
     """Before anything is asked or sealed, and with the line that is missing."""
     gus = shop.operator("gus", "--site", "lab", "--label", "shelf=3", "--scope", "guss")
@@ -138,6 +141,7 @@ def test_a_narrow_operators_plan_refuses_what_its_deploy_would(shop):
         assert "deployment/till: it belongs to another scope" in said
 
 
+@pytest.mark.long
 def test_a_removed_operators_token_lets_nobody_in(shop):
     """Members stay, newcomers do not come, and what is left is named."""
     anna = shop.operator("anna")
@@ -154,6 +158,7 @@ def test_a_removed_operators_token_lets_nobody_in(shop):
     assert (states["n1"], states["n2"]) == ("ready", "revoked")
 
 
+@pytest.mark.long
 def test_what_only_the_hub_knows_can_be_revoked(shop):
     """A token that this machine never saw before its signer was removed."""
     eve = shop.operator("eve")
@@ -169,6 +174,7 @@ def test_what_only_the_hub_knows_can_be_revoked(shop):
     assert (states["n4"], states["n5"]) == ("revoked", "revoked")
 
 
+@pytest.mark.long
 def test_what_a_removed_operator_deployed_can_be_deployed_anew(shop):
     """Devices that come later believe it then; what runs is not touched."""
     dora = shop.operator("dora")
@@ -184,6 +190,7 @@ def test_what_a_removed_operator_deployed_can_be_deployed_anew(shop):
     assert "radio 2: nothing to change" in shop.ec(*words).stderr
 
 
+@pytest.mark.long
 def test_what_a_removed_operator_set_can_be_set_anew(shop):
     """At the first try, although nobody else ever saw the number it had."""
     finn = shop.operator("finn")
@@ -193,6 +200,7 @@ def test_what_a_removed_operator_set_can_be_set_anew(shop):
     shop.ec(*words, given=b"2")
 
 
+@pytest.mark.long
 def test_what_only_a_removed_operator_approved_is_approved_anew(shop):
     """By name, for whoever came too long ago to be approved with the others."""
     ivan = shop.operator("ivan")
@@ -204,6 +212,7 @@ def test_what_only_a_removed_operator_approved_is_approved_anew(shop):
     assert "sealed till/card for 2 devices" in shop.ec(*SET, given=b"5").stderr
 
 
+@pytest.mark.long
 def test_a_narrow_operator_is_not_told_of_others_secrets(shop):
     """It could not seal them."""
     gina = shop.operator("gina", "--site", "lab")
@@ -213,6 +222,7 @@ def test_a_narrow_operator_is_not_told_of_others_secrets(shop):
     assert "till/card is not sealed to n7" in shop.ec("doctor", code=1).stdout
 
 
+@pytest.mark.long
 def test_who_removes_itself_is_told_what_it_cannot_end(shop):
     """Nobody signs here from now on. What was asked for is not done."""
     hugo = shop.operator("hugo")
@@ -223,6 +233,7 @@ def test_who_removes_itself_is_told_what_it_cannot_end(shop):
     assert "void" in states
 
 
+@pytest.mark.long
 def test_root_removes_operators_without_being_one(shop):
     """Its own operator was removed just now; a key may be stolen all the same."""
     done = shop.ec("operator", "remove", "gina")

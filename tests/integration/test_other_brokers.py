@@ -82,6 +82,7 @@ async def is_heard(device: Probe) -> None:
     hub.until(f"{name} reports", lambda: nodes(hub)[name] == "ready")
 
 
+@pytest.mark.long
 async def test_a_cluster_serves_at_either_machine_and_without_one(cluster):
     """The second keeps nothing of what the hub published at the first."""
     hub = cluster.hub
@@ -180,6 +181,7 @@ def test_two_brokers_under_one_name_are_no_cluster(tmp_path):
         assert wrong <= set(checked(hub, "warning", "problem"))
 
 
+@pytest.mark.long
 def test_a_broker_without_mqtt_5_is_refused_with_those_that_have_it(alone):
     """NATS is one."""
     hub, folder = alone.hub, brokers.written(alone.hub, "mosquitto")

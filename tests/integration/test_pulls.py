@@ -144,6 +144,7 @@ async def test_registry_that_breaks_off_in_every_layer(device, fetching, pushed,
     assert 300_000 < sum(blobs) < 2_000_000
 
 
+@pytest.mark.long
 async def test_registry_that_sends_drops(device, fetching, pushed, log):
     """However long it takes; Podman and we wait while something comes."""
     await fetched(device, fetching, pull(pushed, "drips"))

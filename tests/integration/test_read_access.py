@@ -128,6 +128,7 @@ async def test_certificates_end_with_their_operator_or_by_command(site):
         await wait_for(old, is_refused=True)
 
 
+@pytest.mark.long
 async def test_a_restore_does_not_bring_revoked_access_back(site):
     """Devices hold no tokens, links or viewer certificates, so nothing corrects it."""
     token, board = enable_prometheus(site), issue(site, "board")

@@ -122,6 +122,7 @@ def test_there_is_a_stand_in_for_each():
     assert LINES.keys() == stand_ins.HABITS.keys()
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("name", slow(LINES))
 async def test_an_image_with_such_habits_survives_a_power_cut(device, box, name):
     """Its second start finds what the first one made."""

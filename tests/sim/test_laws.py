@@ -47,6 +47,7 @@ def broken(kind: str, seed: int) -> str:
     return "" if found.is_good else "\n".join((*found.problems, again))
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("number", range(SEEDS))
 def test_laws_hold_on_known_seeds(number: int) -> None:
     """`./dev sim` plays fresh ones; here a failure must be the fault of a change."""

@@ -55,6 +55,7 @@ def test_the_name_says_whether_it_is_packed(tmp_path, work, name):
     assert built.image.stat().st_mode & 0o777 == 0o600
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_two_builds_of_the_same_parts_are_the_same_file(tmp_path, work):
     """Packed as well; whoever downloads one checks it without our tools."""

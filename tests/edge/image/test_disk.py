@@ -48,6 +48,7 @@ def test_another_join_file_replaces_the_first(image):
     assert not any(b'fleet = "shop"' in block for block in blocks)
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_a_packed_image_stays_packed(image, tmp_path):
     """Nothing of the work is left beside it."""

@@ -64,6 +64,7 @@ def test_replicas_follow_the_load(failover: str) -> None:
     assert not [each for each in world.trace.lines if each.kind == "refused"]
 
 
+@pytest.mark.long
 def test_a_further_replica_is_taken_over_until_the_hub_ends_it() -> None:
     """After that no loss of a device brings it back."""
     world = shop(3)

@@ -186,7 +186,7 @@ async def away(folder, seconds, settings):
     ("days", "every"),
     [
         (0.05, 1.0),
-        pytest.param(7.0, 60.0, marks=pytest.mark.slow),
+        pytest.param(7.0, 60.0, marks=NIGHT),
         pytest.param(7.0, 1.0, marks=NIGHT),
     ],
     ids=["hour", "week", "week-of-seconds"],
