@@ -72,7 +72,7 @@ def fleet(lab_pool):
 @pytest.fixture(scope="module")
 def visitor(fleet):
     """Who came by the link; at the end nothing was wrong."""
-    with browser.visitor(fleet) as found:
+    with browser.visitor(fleet, "broker") as found:
         yield found
         assert found.wrong == []
 

@@ -171,7 +171,7 @@ def test_pictures_are_taken(fleet):
     folder = Path(os.environ.get("TUTTI_PICTURES") or fleet.folder)
     deploy(fleet, "tills", TILLS, **NEWER)
     fleet.lab("kill", "n1")
-    with browser.visitor(fleet) as visitor:
+    with browser.visitor(fleet, "broker") as visitor:
         page = visitor.look("/")
         expect(page.locator("#needs")).to_contain_text(f"{LOST} is dead")
         page.goto(PAGES["site"])

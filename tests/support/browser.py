@@ -8,7 +8,7 @@ import shlex
 import shutil
 import subprocess
 import sys
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -76,28 +76,39 @@ class Visitor:
 
 
 @contextmanager
-def started(folder: Path) -> Iterator[Browser]:
-    """Start the browser that `./dev` installs."""
+def started(folder: Path, prefix: Sequence[str]) -> Iterator[Browser]:
+    """Start the browser that `./dev` installs, through the command ``prefix``."""
     fonts = folder / "fonts.conf"
     fonts.write_text(FONTS)
     program = shutil.which(PROGRAM)
     assert program, f"{PROGRAM} is not installed: run ./dev, or apt-get install it"
+    script = folder / "browser"
+    script.write_text(f'#!/bin/sh\nexec {shlex.join((*prefix, program))} "$@"\n')
+    script.chmod(0o755)
     with sync_playwright() as player:
         browser = player.chromium.launch(
-            executable_path=program, env={**os.environ, "FONTCONFIG_FILE": str(fonts)}
+            executable_path=script, env={**os.environ, "FONTCONFIG_FILE": str(fonts)}
         )
         yield browser
         browser.close()
 
 
 @contextmanager
-def visitor(lab: Lab) -> Iterator[Visitor]:
-    """Enter by the link that `edgectl dashboard --no-browser` prints."""
+def visitor(lab: Lab, machine: str = "") -> Iterator[Visitor]:
+    """Enter by the link that `edgectl dashboard --no-browser` prints.
+
+    With ``machine``, both programs use the network of that lab machine. On the host,
+    other labs add and remove addresses, and Chromium then aborts its requests with
+    ERR_NETWORK_CHANGED.
+    """
+    prefix = []
+    if machine:
+        prefix = ["nsenter", f"--net={lab.layout.machine(machine).namespace_path}"]
     words = [sys.executable, "-m", programs.EDGECTL, "dashboard", "--no-browser"]
     serving = subprocess.Popen(
-        words, env=lab.environment, stdout=subprocess.PIPE, text=True
+        [*prefix, *words], env=lab.environment, stdout=subprocess.PIPE, text=True
     )
-    with serving, ending(serving), started(lab.folder) as browser:
+    with serving, ending(serving), started(lab.folder, prefix) as browser:
         assert serving.stdout
         link = serving.stdout.readline().strip()
         found = Visitor(browser, link.partition("/enter/")[0], None)
