@@ -69,7 +69,7 @@ unit-long *ARGS:
 
 # Run tests on real Mosquitto, Podman and namespaces, as root: `./dev integration FILE…`
 integration *ARGS="tests/integration":
-    {{ root }} pytest -p no:cacheprovider -n 3 --dist loadgroup --no-loadscope-reorder \
+    {{ root }} pytest -p no:cacheprovider -n 3 --dist loadfile --no-loadscope-reorder \
         --share-labs --slowest-files 20 -m "integration and not long" {{ ARGS }}
 
 # Run integration test files with their `long` tests, each file on a new lab, as root

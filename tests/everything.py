@@ -30,7 +30,7 @@ RETRIED_FILES_MAX = 3
 PROGRESS_INTERVAL = 20.0
 TAIL_LINES = 15
 """Lines to repeat from a failed step that printed no pytest summary."""
-FAILURE = re.compile(r"^(?:FAILED|ERROR) (tests/[^\s:@]+).*", re.MULTILINE)
+FAILURE = re.compile(r"^(?:FAILED|ERROR) (tests/[^\s:]+).*", re.MULTILINE)
 TEST_COUNT = re.compile(r"\[(\d+) items?\]")
 TEST_RESULTS = re.compile(r"^([.sxXFE]+) *(?:\[ *\d+%\])?$", re.MULTILINE)
 

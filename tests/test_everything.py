@@ -48,7 +48,7 @@ def test_progress_counts_finished_and_failed_tests():
 
 
 def test_only_a_few_failed_test_files_are_retried():
-    line = "FAILED tests/integration/test_{0}.py::test_it@group - waited"
+    line = "FAILED tests/integration/test_{0}.py::test_it - waited"
     failed = [line.format(each) for each in "abcd"]
 
     def retried(step, code, *lines):

@@ -3,8 +3,10 @@
 import os
 from collections.abc import Iterator
 from contextlib import closing
+from pathlib import Path
 
 import pytest
+from xdist.scheduler import LoadFileScheduling
 
 from edge.model import Image
 from tests.support.lab_pool import GROUPS, LabPool, group_of
@@ -15,7 +17,21 @@ LAB_IMPORTS = {"Lab", "lab", "labs", "real_hub"}
 """A file that imports one of these starts a lab or a hub, and so takes minutes."""
 
 
-@pytest.hookimpl(tryfirst=True)  # xdist reads the groups in the same hook
+class LabScheduling(LoadFileScheduling):
+    """Sends the files that share a lab to the same xdist worker.
+
+    `--dist loadgroup` of xdist 3.8 ignores its markers under pytest 9.2.
+    """
+
+    def _split_scope(self, nodeid: str) -> str:
+        return group_of(Path(nodeid.partition("::")[0]).stem)[0]
+
+
+def pytest_xdist_make_scheduler(config: pytest.Config, log) -> LabScheduling | None:
+    """Leave the choice to xdist unless labs are shared."""
+    return LabScheduling(config, log) if config.getoption("share_labs") else None
+
+
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     """Keep the files of a shared lab together, and start with the slowest files."""
 
@@ -26,8 +42,6 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
         return rank, is_quick, group.index(item.path.stem)
 
     items.sort(key=position)
-    for item in items:
-        item.add_marker(pytest.mark.xdist_group(group_of(item.path.stem)[0]))
 
 
 @pytest.fixture(scope="session")
