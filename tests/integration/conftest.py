@@ -1,26 +1,60 @@
-"""What tests of the node's hands share: one real Podman, in a namespace of its own."""
+"""Shared fixtures: the pool of labs, and one real Podman in its own namespace."""
 
 import os
 from collections.abc import Iterator
+from contextlib import closing
+from pathlib import Path
 
 import pytest
+from xdist.scheduler import LoadFileScheduling
 
 from edge.model import Image
+from tests.support.lab_pool import GROUPS, LabPool, group_of
 from tests.support.podman_box import PodmanBox, podman_box
 from tests.support.podman_device import SERVE, Device, device_on, signed, words
 
-BRINGS_UP = ("lab", "labs", "real_hub")
-"""What a file imports that brings a lab or a hub up, and so takes minutes."""
+LAB_IMPORTS = {"Lab", "lab", "labs", "real_hub"}
+"""A file that imports one of these starts a lab or a hub, and so takes minutes."""
+
+
+class LabScheduling(LoadFileScheduling):
+    """Sends the files that share a lab to the same xdist worker.
+
+    `--dist loadgroup` of xdist 3.8 ignores its markers under pytest 9.2.
+    """
+
+    def _split_scope(self, nodeid: str) -> str:
+        return group_of(Path(nodeid.partition("::")[0]).stem)[0]
+
+
+def pytest_xdist_make_scheduler(config: pytest.Config, log) -> LabScheduling | None:
+    """Leave the choice to xdist unless labs are shared."""
+    return LabScheduling(config, log) if config.getoption("share_labs") else None
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Begin with the long files, or one of them is left for the end, alone."""
-    items.sort(key=lambda item: not set(BRINGS_UP) & set(vars(item.module)))
+    """Keep the files of a shared lab together, and start with the slowest files."""
+
+    def position(item: pytest.Item) -> tuple[int, bool, int]:
+        group = group_of(item.path.stem)
+        rank = GROUPS.index(group) if group in GROUPS else len(GROUPS)
+        is_quick = LAB_IMPORTS.isdisjoint(vars(item.module))
+        return rank, is_quick, group.index(item.path.stem)
+
+    items.sort(key=position)
+
+
+@pytest.fixture(scope="session")
+def lab_pool(request, tmp_path_factory) -> Iterator[LabPool]:
+    """The source of labs for files that can share one."""
+    items = request.session.items if request.config.getoption("share_labs") else ()
+    with closing(LabPool(tmp_path_factory, (item.path.stem for item in items))) as pool:
+        yield pool
 
 
 @pytest.fixture(scope="session")
 def box() -> Iterator[PodmanBox]:
-    """One Podman for all who ask; each test removes its own containers."""
+    """One Podman for the session; each test removes its own containers."""
     with podman_box(f"tutti-{os.getpid()}") as box:
         yield box
 
@@ -33,6 +67,6 @@ def web(box) -> Image:
 
 @pytest.fixture
 def device(box) -> Iterator[Device]:
-    """A node's hands on the box."""
+    """The container runtime of a device, on the shared Podman."""
     with device_on(box) as device:
         yield device

@@ -18,9 +18,11 @@ from random import Random
 import pytest
 
 from edge import joinfile
-from tests.support import builders, hands, labs, recipes
+from tests.support import builders, hands, labs, recipes, seeds
 from tests.support.hands import Clock, Hand
 from tests.support.labs import ROOT, Lab, wait
+
+pytestmark = pytest.mark.long
 
 MANIFEST = """
 name = "NAME"
@@ -89,7 +91,7 @@ def flip(path: Path, rng: Random) -> bytes:
 @pytest.fixture(scope="module")
 def rng() -> Random:
     """Return a generator whose seed is shown when a test fails."""
-    seed = int.from_bytes(os.urandom(4))
+    seed = seeds.seed()
     print(f"seed {seed}")
     return Random(seed)
 
@@ -260,7 +262,6 @@ def test_a_copied_device_raises_an_alarm(fleet):
     fleet.edgectl("node", "revoke", "twin", "--yes")
 
 
-@pytest.mark.long
 def test_a_card_of_yesterday_is_believed_again(fleet):
     """Its reports go on where the fleet knows them: no deploy waits for it in vain."""
     join = token(fleet, "--label", "device=card")

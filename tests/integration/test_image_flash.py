@@ -18,6 +18,8 @@ from edge.image.layout import gpt, packing
 from tests.support import images
 from tests.support.labs import python_environment
 
+pytestmark = pytest.mark.long
+
 GIB = 1024**3
 
 
@@ -99,7 +101,6 @@ def test_another_name_at_the_second_question_ends_it(
         assert file.read(GIB // 1024) == bytes(GIB // 1024)
 
 
-@pytest.mark.long
 def test_a_script_names_the_device_twice(
     tmp_path: Path, device: str, image: Path
 ) -> None:
