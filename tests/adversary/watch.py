@@ -248,6 +248,6 @@ class DeviceWatch:
             return
         for short, value in agent.open_secrets(replica).items():
             name = f"{replica.deployment}/{short}"
-            version = agent.sealed()[name]
+            version = agent.device.secret_versions()[name]
             assert value == self.fleet.values[name, version, VICTIM_ID]
         self.opened.add((replica.slot, replica.secrets))

@@ -98,7 +98,7 @@ def test_a_power_cut_while_it_joins_is_made_good(shop: Shop) -> None:
     guest = shop.plug_in(3)
     with shop.paused("hub.edge-hub"):
         guest.start()
-        guest.wait_for("looks for its hub", firmware.JOINS_WITHIN)
+        guest.wait_for("looking for the hub", firmware.JOINS_WITHIN)
         guest.kill()
     guest.start()
     members = shop.wait_for_members(2)

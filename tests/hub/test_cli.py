@@ -163,4 +163,4 @@ def test_a_trial_tells_who_would_hear_of_an_alert(
         assert len(good.posted) == len(bad.posted) == 1
     said = json.loads(capsys.readouterr().out)
     assert said["webhook.a"] == ""
-    assert "it answered 410" in said["webhook.b"]
+    assert "it returned HTTP 410" in said["webhook.b"]

@@ -59,7 +59,7 @@ def versions(lab: Lab) -> dict[str, int]:
 def test_all_of_a_folder_runs(lab: Lab, folder: Path) -> None:
     """With labels that its own manifests need; a second time there is nothing to do."""
     said = lab.edgectl("apply", str(folder), "--exit-code", code=1).stderr
-    assert "no operator approved them yet" in said
+    assert "not approved yet" in said
     lab.edgectl("apply", str(folder), "--yes", "--exit-code", code=2)
     assert versions(lab) == {"clock": 1, "web": 1}
     for node, table in (("n1", "1"), ("n2", "2")):
@@ -77,7 +77,7 @@ def test_what_runs_can_be_put_into_a_folder(lab: Lab, folder: Path) -> None:
         lab.edgectl("show", name, "--into", str(into))
     lab.edgectl("plan", str(into), "--exit-code", code=0)
     assert (
-        "there is one already"
+        "it already exists"
         in lab.edgectl("show", "web", "--into", str(into), code=1).stderr
     )
 
@@ -94,7 +94,7 @@ def test_one_wrong_file_changes_nothing(lab: Lab, folder: Path) -> None:
     assert "b.toml:1" in said
     (folder / "a.toml").unlink()
     (folder / "b.toml").write_text(web.read_text())
-    assert "'web' is in" in lab.edgectl("apply", str(folder), code=1).stderr
+    assert "'web' is already" in lab.edgectl("apply", str(folder), code=1).stderr
     (folder / "b.toml").unlink()
     assert versions(lab) == {"clock": 1, "web": 1}
     web.write_text(before)
@@ -108,11 +108,11 @@ def test_what_left_the_folder_ends_if_that_is_wanted(lab: Lab, folder: Path) -> 
     clock.unlink()
     lab.edgectl("apply", str(folder), "--yes")
     said = lab.edgectl("apply", str(folder), "--prune", code=1).stderr
-    assert "cannot end clock without asking" in said
+    assert "cannot delete clock unconfirmed" in said
     assert versions(lab).keys() == {"clock", "own", "web"}
     (folder / "clock.yaml").write_text("- clock: {image: a.b/c}")
     said = lab.edgectl("apply", str(folder), "--yes", "--prune", code=1).stderr
-    assert "cannot end clock: clock.yaml is still there" in said
+    assert "cannot delete clock: clock.yaml exists" in said
     (folder / "clock.yaml").unlink()
     lab.edgectl("apply", str(folder), "--yes", "--prune")
     assert versions(lab).keys() == {"own", "web"}
@@ -173,7 +173,7 @@ def test_two_manifests_may_need_the_same_word(lab: Lab) -> None:
 def test_a_folder_names_the_voters(lab: Lab) -> None:
     """Two changes are two versions, the second once devices know the first."""
     lab.manifest("strict/fleet", '[site.lab]\nvoters = ["n9"]')
-    assert "cannot let 'n9' vote" in lab.edgectl("apply", "strict", code=1).stderr
+    assert "cannot make 'n9' a" in lab.edgectl("apply", "strict", code=1).stderr
     for voter, before, version in (("n1", "n1, n2", 2), ("n2", "n1", 4)):
         lab.manifest("strict/fleet", f'[site.lab]\nvoters = ["{voter}"]')
         said = lab.edgectl("diff", "strict", "--exit-code", code=2).stdout

@@ -22,7 +22,7 @@ from tests.support.labs import Lab, wait
 pytestmark = pytest.mark.long
 
 NODES = ("n1", "n2", "n3")
-LONGER_PAUSE = re.compile(r"exit code 3; trying again after (?:[4-9]|\d\d) s")
+LONGER_PAUSE = re.compile(r"exit code 3; retrying after (?:[4-9]|\d\d) s")
 """Than the first two, of 1 s and 2 s."""
 WEB = """
 name = "web"
@@ -132,7 +132,7 @@ def test_a_dead_hub_stops_no_device(fleet):
     with ThreadPoolExecutor() as threads:
         for done in threads.map(lambda words: fleet.edgectl(*words, code=5), asked):
             assert f"cannot reach https://{fleet.prefix}.2:8443" in done.stderr
-            assert "devices play on without it" in done.stderr
+            assert "devices keep running without it" in done.stderr
     assert all(fleet.fetch(node) for node in NODES)
     booted_at = time.time()
     fleet.lab("boot", "hub")
@@ -153,7 +153,7 @@ def test_a_deploy_without_a_broker_completes_by_itself(fleet):
     """Exit code 7: what was signed arrives as soon as there is a way."""
     fleet.lab("kill", "broker")
     words = ("deploy", web(fleet, "web:2"), "--yes", "--timeout", "2s")
-    assert "it goes on" in fleet.edgectl(*words, code=7).stderr
+    assert "which continues" in fleet.edgectl(*words, code=7).stderr
     assert all(fleet.fetch(node).startswith("web 1") for node in NODES)
     fleet.lab("boot", "broker")
     wait(lambda: works(fleet, 2), "the deploy to complete")

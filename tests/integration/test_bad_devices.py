@@ -109,7 +109,7 @@ def test_an_expired_token_lets_nobody_in(fleet):
     time.sleep(1.1)
     code, said = refused(fleet, "late", join)
     assert code == NOT_ALLOWED
-    assert "the join token is not open" in said
+    assert "the join token is expired or not yet valid" in said
 
 
 def test_a_used_up_token_lets_nobody_in(fleet):
@@ -120,7 +120,7 @@ def test_a_used_up_token_lets_nobody_in(fleet):
         wait(device.is_ready, "the first device to join")
     code, said = refused(fleet, "second", join)
     assert code == NOT_ALLOWED
-    assert "the join token was good for 1 device" in said
+    assert "the join token was limited to 1 device" in said
 
 
 def test_a_broken_device_is_replaced_by_the_manual(fleet):
@@ -149,7 +149,7 @@ def test_a_forged_token_is_refused_before_anything_is_sent(fleet):
     join.write_text("\n".join(seed if x.startswith("seed") else x for x in lines))
     code, said = refused(fleet, "forger", join)
     assert code == 1
-    assert "its voucher belongs to another seed; make a new one" in said
+    assert "its voucher belongs to another seed; create a new one" in said
     assert not (fleet.machine("n2") / "forger" / "keys.json").exists()
 
 
@@ -184,7 +184,7 @@ def test_a_second_fleet_init_changes_nothing(fleet):
     home = fleet.folder / "home"
     before = {path: path.read_bytes() for path in home.rglob("*") if path.is_file()}
     done = fleet.edgectl("fleet", "init", fleet.name, "--no-passphrase", code=1)
-    assert f"cannot begin fleet context {fleet.name!r}: there is one" in done.stderr
+    assert f"cannot create context {fleet.name!r}: it already exists" in done.stderr
     assert before == {
         path: path.read_bytes() for path in home.rglob("*") if path.is_file()
     }
@@ -350,11 +350,11 @@ def told(fleet: Lab, kind: str) -> list[str]:
 
 
 DAMAGED = {
-    "documents/deployment+n1.*.json": "set aside",
-    "documents/trust.*.json": "mended from its copy",
-    "documents/voucher+{voucher}*.json": "mended from its copy",
-    "documents/member+{device}*.json": "mended from its copy",
-    "documents/node+{device}*.json": "mended from its copy",
+    "documents/deployment+n1.*.json": "moved to damaged/",
+    "documents/trust.*.json": "restored from its copy",
+    "documents/voucher+{voucher}*.json": "restored from its copy",
+    "documents/member+{device}*.json": "restored from its copy",
+    "documents/node+{device}*.json": "restored from its copy",
 }
 
 
@@ -364,7 +364,7 @@ def test_damaged_files_heal(fleet, rng):
     damage(fleet, rng, *DAMAGED, "certificate.pem")
     wait(lambda: len(told(fleet, "damaged")) == len(DAMAGED), "the damage to be told")
     shown = "\n".join(told(fleet, "damaged"))
-    for each in ("set aside", "mended from its copy"):
+    for each in ("moved to damaged/", "restored from its copy"):
         assert shown.count(each) == list(DAMAGED.values()).count(each)
     wait(lambda: "deployment+n1.1.json" in documents_of(fleet), "what was set aside")
     damage(fleet, rng, "share.json", "heads.json")

@@ -91,12 +91,12 @@ def test_old_and_new_serve_at_their_ports_until_the_promote(device):
     before = lives(device, "web")
     green = device.manifest("web", WEB.replace("8080:80", "8081:80") + ROLLOUT)
     said = device.edgectl("deploy", green, "--yes").stderr
-    assert "web 2 runs beside version 1" in said
+    assert "revision 2 runs beside revision 1" in said
     assert "`edgectl rollout promote web` switches to it" in said
     both(device, "1", "2")
     assert "ready for `edgectl rollout promote`" in until_up(device)
     assert before[0] in lives(device, "web")
-    assert "beside revision 1" in device.run("n1", "edge-node status")
+    assert "running alongside revision 1" in device.run("n1", "edge-node status")
     say(device, "promote")
     began = time.monotonic()
     wait(lambda: revisions(device) == ["2"], "the old set to leave")
@@ -111,7 +111,7 @@ def test_an_undo_brings_the_old_set_up_anew(device):
     """Version 3 says what version 1 said, beside version 2, and is not promoted."""
     before = lives(device, "web")
     said = device.edgectl("rollout", "undo", "web", "--yes").stderr
-    assert "web 3 runs beside version 2" in said
+    assert "revision 3 runs beside revision 2" in said
     both(device, "2", "3")
     say(device, "abort")
     wait(lambda: lives(device, "web") == before, "the new set to be removed")
@@ -191,11 +191,11 @@ def test_a_port_of_the_set_that_serves_is_refused_before_anything_is_signed(devi
     text = WEB.replace("web:1", "web:2") + '[rollout]\nstrategy = "blue-green"\n'
     path = device.manifest("clash", text)
     said = device.edgectl("plan", path, code=Exit.FAILURE).stderr
-    assert f"{path}:6: workload.web.ports: cannot run beside version 7" in said
+    assert f"{path}:6: workload.web.ports: cannot run beside revision 7" in said
     other = device.manifest("beside", text.replace("8080:80", "8081:80"))
     shown = device.edgectl("plan", other).stdout
-    assert "the old set runs on until the promote and 10m after it" in shown
-    assert "nobody loses it" in shown
+    assert "old replicas run until promotion and 10m after it" in shown
+    assert "no downtime" in shown
 
 
 @pytest.mark.long

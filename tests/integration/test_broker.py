@@ -261,7 +261,7 @@ async def test_a_certificate_out_of_its_time_is_refused_by_the_clients_floor(sit
         end = await until(n1, Disconnected)
         assert isinstance(end, Disconnected)
         assert end.is_refusal
-        assert "its certificate ended" in end.reason
+        assert "its certificate expired" in end.reason
 
 
 async def test_whoever_is_refused_asks_less_and_less(site):
@@ -349,4 +349,4 @@ async def test_a_flood_ends_the_connection_at_a_bound(size, taken):
         assert len(await messages(client, taken)) == taken
         end = await until(client, Disconnected)
         assert isinstance(end, Disconnected)
-        assert "more than it may" in end.reason
+        assert "more messages than allowed" in end.reason

@@ -98,9 +98,9 @@ def test_a_device_is_let_in_by_the_command_of_the_page(fleet, visitor):
     page.get_by_role("link", name="New devices 1").click()
     (device,) = (e["id"] for e in fleet.rows("get", "nodes") if e["name"] == NEWCOMER)
     page.get_by_label("Compare").fill(device)
-    expect(page.get_by_text("This is the one in front of you")).to_be_visible()
+    expect(page.get_by_text("Fingerprint matches")).to_be_visible()
     typed(fleet, page, "edgectl node approve")
-    expect(page.get_by_role("heading", level=1)).to_have_text("Nobody waits.")
+    expect(page.get_by_role("heading", level=1)).to_have_text("No devices awaiting approval.")
 
 
 def test_a_rollout_is_watched_and_steered_from_its_page(fleet, visitor):
@@ -108,12 +108,12 @@ def test_a_rollout_is_watched_and_steered_from_its_page(fleet, visitor):
     fleet.edgectl("deploy", fleet.manifest("tills", TILLS), "--yes")
     page = visitor.look("/deployments/tills")
     headline = page.get_by_role("heading", level=1)
-    expect(headline).to_have_text("tills 1 is everywhere.")
+    expect(headline).to_have_text("tills 1 is fully deployed.")
     newer = TILLS.replace('"1" }', '"2" }')
     words = ("--yes", "--timeout", "1s")
     fleet.edgectl("deploy", fleet.manifest("tills", newer), *words, code=STILL_GOING)
     expect(headline).to_have_text("tills 2 is in wave 1 of 2.")
-    expect(page.locator("#units")).to_contain_text("healthy at 2, not for long enough")
+    expect(page.locator("#units")).to_contain_text("healthy on revision 2, still in")
     typed(fleet, page, "edgectl rollout pause tills")
     expect(headline).to_contain_text("tills 2 is paused.")
     page.get_by_text("Promote", exact=True).click()
@@ -133,7 +133,7 @@ def test_a_loss_is_told_with_its_true_seconds(fleet, visitor):
     )
     page = visitor.look(f"/sites/{SITE}")
     fleet.lab("kill", holder)
-    expect(page.locator("#loss h2")).to_have_text(f"How {holder} was lost")
+    expect(page.locator("#loss h2")).to_have_text(f"Failover from {holder}")
     expect(page.get_by_role("heading", level=1)).to_contain_text(f"without {holder}")
     steps = page.locator("#loss .steps li")
     expect(steps.filter(has_text="prices.1 answers on")).to_be_visible()
@@ -185,7 +185,7 @@ def test_a_page_is_read_by_keyboard(fleet, visitor):
     """The first Tab leads past the menu, the search has its own key."""
     page = visitor.look("/")
     page.keyboard.press("Tab")
-    expect(page.get_by_role("link", name="To the content")).to_be_focused()
+    expect(page.get_by_role("link", name="Skip to content")).to_be_focused()
     page.keyboard.press("Enter")
     page.keyboard.press("Tab")
     assert page.evaluate("document.activeElement.closest('main') !== null")
@@ -211,7 +211,7 @@ def test_the_wall_shows_who_is_lost(fleet, visitor):
     page = visitor.look("/wall")
     clock = page.locator("[data-clock]")
     shown = clock.inner_text()
-    expect(page.locator("#needs")).to_contain_text(f"{lost(fleet)} is dead")
+    expect(page.locator("#attention")).to_contain_text(f"{lost(fleet)} is dead")
     expect(clock).not_to_have_text(shown)
 
 
@@ -219,11 +219,11 @@ def test_the_wall_shows_who_is_lost(fleet, visitor):
 def test_the_wall_is_followed_for_a_minute(fleet, visitor):
     """The lost device comes back meanwhile, and nobody touches the page."""
     page = visitor.look("/wall")
-    clock, headline = page.locator("[data-clock]"), page.locator("#verdict")
-    expect(headline).to_contain_text("Everybody plays but")
+    clock, headline = page.locator("[data-clock]"), page.locator("#headline")
+    expect(headline).to_contain_text(re.compile(r"^\d+ of \d+ replicas"))
     page.evaluate("window.isTheSame = true")
     fleet.lab("boot", lost(fleet))
     for _ in range(60):
         expect(clock).not_to_have_text(clock.inner_text())
-    expect(headline).to_have_text("Everybody plays.")
+    expect(headline).to_have_text("No replicas are down.")
     assert page.evaluate("window.isTheSame")

@@ -118,8 +118,8 @@ def test_charts_run_without_the_service_that_wants_docker(lab):
     """The refusal says what to write, and no more is needed."""
     refused = deploy(lab, "mine/charts.yaml", "--on", "n1", code=1)
     assert "charts.yaml:39: services.reader.volumes[1]" in refused
-    assert "cannot give it Docker: there is none on a device" in refused
-    assert "leave it out with --without reader" in refused
+    assert "devices do not run Docker" in refused
+    assert "exclude the service with --without reader" in refused
     deploy(lab, *CHARTS)
     assert places(lab, "charts") == {"store": "n1", "charts": "n1"}
     source = "cat /etc/grafana/provisioning/datasources/store.yaml"
@@ -251,7 +251,7 @@ def test_a_house_runs_with_its_radio_and_a_folder_of_the_device(lab):
     hardware.seen(lab, "/run/udev/stick").write_text("known")
     wait_for_the_stick(lab, "mine/house.yaml", "--on", "n1")
     said = deploy(lab, "mine/house.yaml", "--on", "n1")
-    assert "home: it is tried without privileges" in said
+    assert "home: it will run unprivileged" in said
     for port in (1883, 8080, 8123, 1880):
         assert wait(lambda p=port: lab.fetch("n1", port=p), str(port)) == str(port)
     assert reads(lab, "house/radio", "/dev/ttyACM0")
@@ -262,7 +262,7 @@ def test_a_house_runs_with_its_radio_and_a_folder_of_the_device(lab):
 def test_a_camera_runs_and_a_job_with_its_profile(lab):
     """What the camera records and what the job saves is on the device."""
     said = deploy(lab, "mine/camera.yaml", "--on", "n2", "--profile", "manual")
-    assert "nothing is built here" in said
+    assert "`build` is ignored" in said
     assert places(lab, "shop") == dict.fromkeys(("camera", "names", "backup"), "n2")
     assert all(reads(lab, "shop/camera", each) for each in CAMERA)
     inside(lab, "shop/camera", "hostname > /media/first")

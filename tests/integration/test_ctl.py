@@ -60,7 +60,7 @@ def test_a_fleet_begins_once(story):
     """The second `fleet init` is refused and changes nothing."""
     first = story.ec("fleet", "init", "shop", "--no-passphrase").stdout
     assert first.startswith("sha256:")
-    assert "one already" in story.ec("fleet", "init", "shop", code=1).stderr
+    assert "already exists" in story.ec("fleet", "init", "shop", code=1).stderr
     assert story.rows("fleet", "show")["root"] == first.strip()
 
 
@@ -139,7 +139,7 @@ def test_a_deploy_ends_when_all_are_healthy(story):
 def test_the_same_again_is_no_new_version(story):
     """It still waits for healthy."""
     done = story.ec("deploy", story.manifest("web", replicas=3))
-    assert "web 1: nothing to change" in done.stderr
+    assert "web: revision 1 unchanged" in done.stderr
 
 
 def test_a_difference_is_told_field_by_field(story):
@@ -250,7 +250,7 @@ def test_a_deploy_that_takes_too_long_goes_on(story):
         story.device(name).mood = lambda _: {"state": "pulling", "reason": "12 MB"}
     manifest = story.manifest("slow", "web:2")
     done = story.ec("deploy", manifest, "--timeout", "2s", code=7)
-    assert "it goes on" in done.stderr
+    assert "which continues" in done.stderr
     assert "pulling (12 MB)" in done.stderr
     for name in NODES:
         story.device(name).mood = puppets.well
@@ -281,8 +281,8 @@ def test_a_secret_that_is_not_set_is_said(story):
         "secret sensor/token was never set"
     ]
     said = story.ec("deploy", manifest, code=6).stderr
-    step = "`edgectl secret set sensor/token --from-file F`"
-    assert f"it waits for secret sensor/token: {step}" in said
+    step = "`edgectl secret set sensor/token --from-file FILE`"
+    assert f"waiting for secret sensor/token: run {step}" in said
 
 
 def test_a_secret_reaches_the_devices_that_need_it(story):
@@ -316,7 +316,7 @@ def test_a_newcomer_gets_it_by_sync(story):
     assert "sealed sensor/token for 1 device" in story.ec("secret", "sync").stderr
     story.site.until("n3 holds it", lambda: story.device("n3").secrets)
     done = story.ec("secret", "sync")
-    assert done.stderr == "every device holds what it needs\n"
+    assert done.stderr == "every device has the secrets that it needs\n"
 
 
 def test_a_new_value_replaces_the_old_one(story):
@@ -342,8 +342,8 @@ def test_a_drained_device_is_left(story):
     """And takes part again."""
     story.ec("deploy", story.manifest("web", replicas=2))
     said = story.ec("node", "drain", "n1", "--wait").stderr
-    assert "on n1 stays until a copy elsewhere is healthy" in said
-    assert "n1: nothing is left there" in said
+    assert "on n1 stays until its replacement is healthy" in said
+    assert "n1: drained" in said
 
     def is_left():
         rows = story.rows("ps", "web")
@@ -358,8 +358,8 @@ def test_a_plan_says_what_a_lost_device_means(story):
     """By the mode, on the site at hand."""
     manifest = story.manifest("far", failover='"available"')
     (said,) = story.rows("plan", manifest)["prospects"]
-    assert "if its device is lost, it moves to" in said
-    assert "moves only where 2 of 3 devices reach each other" in said
+    assert "fails over to" in said
+    assert "needs 2 of 3 devices connected" in said
 
 
 def test_strict_work_names_the_voters_of_its_site(story):
@@ -367,7 +367,7 @@ def test_strict_work_names_the_voters_of_its_site(story):
     manifest = story.manifest("till", failover='"strict"')
     plan = story.rows("plan", manifest)
     assert plan["voters"] == ["n1, n2, n3 vote at store-7 from now on"]
-    assert "2 of 3 voters (n1, n2, n3) are reached" in plan["prospects"][0]
+    assert "needs 2 of 3 voters (n1, n2, n3)" in plan["prospects"][0]
     assert story.rows("site", "voters", "store-7")["version"] == 0
     assert "n1, n2, n3 vote at store-7" in story.ec("deploy", manifest).stderr
     assert story.rows("plan", manifest)["voters"] == []
@@ -382,9 +382,9 @@ def test_voters_change_one_at_a_time_and_not_too_early(story):
 
     story.site.until("the voters know that they are", is_known)
     assert "cannot change 2 voters" in story.ec(*words, "--set", "n1", code=1).stderr
-    assert "no approved device" in story.ec(*words, "--add", "n9", code=1).stderr
+    assert "not an approved" in story.ec(*words, "--add", "n9", code=1).stderr
     done = story.ec(*words, "--remove", "n3")
-    assert "n3 votes no more (version 2)" in done.stderr
+    assert "n3 no longer votes (version 2)" in done.stderr
     assert "a majority of 2 is 2" in done.stdout
     assert story.rows(*words)["voters"] == ["n1", "n2"]
     done = story.ec(*words, "--add", "n3", "--force")
@@ -444,7 +444,7 @@ def test_who_is_overtaken_ends_with_8(story):
         story.site.until("the first one waits", is_begun)
         second = story.manifest("race", env='{ A = "1" }')
         story.other.edgectl("deploy", second, "--timeout", "1s", code=7)
-        assert "someone signed version 2" in watching.result().stderr
+        assert "revision 2 was deployed" in watching.result().stderr
     for name in NODES:
         story.device(name).mood = puppets.well
     story.ec("delete", "race")
@@ -460,13 +460,13 @@ def test_an_older_answer_of_the_hub_is_noticed(story):
     }
     heads.write_text(json.dumps(kept))
     done = story.ec("get", "deployments")
-    assert "the hub no longer shows deployment/gone" in done.stderr
+    assert "the hub no longer has deployment/gone" in done.stderr
 
 
 def test_a_revoked_device_is_gone_for_good(story):
     """Its secrets are named, its name is not found again."""
     done = story.ec("node", "revoke", "n3", "--yes")
-    assert "it held sensor/token: set them anew" in done.stderr
+    assert "it held sensor/token: rotate these secrets" in done.stderr
     states = {row["name"]: row["state"] for row in story.rows("get", "nodes")}
     assert states["n3"] == "revoked"
     assert "it was revoked" in story.ec("node", "approve", "n3", code=3).stderr
@@ -483,7 +483,7 @@ def test_the_registry_may_be_down(story):
     """Exit 1, before anything is signed."""
     story.registry.stop()
     done = story.ec("deploy", story.manifest("web", "web:1"), code=1)
-    assert "cannot ask registry" in done.stderr
+    assert "cannot reach registry" in done.stderr
 
 
 def test_the_hub_may_be_down(story):

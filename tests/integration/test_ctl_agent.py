@@ -62,7 +62,7 @@ def test_it_signs_nothing_else(home):
     agent.hold("operator", SEEDS, 60.0)
     found = agent.find(KEY)
     assert found is not None
-    with pytest.raises(ConfigError, match="no document of ours"):
+    with pytest.raises(ConfigError, match="not a Tutti document"):
         found.signer.sign(b"ssh")
     assert home
 

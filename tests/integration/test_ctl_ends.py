@@ -98,7 +98,7 @@ def test_a_join_file_takes_nobody_s_place(site):
     assert site.edgectl(*words).stdout == ""
     first = path.read_text()
     assert joinfile.parse(first).fleet == "shop"
-    assert "there is one already" in site.edgectl(*words, code=1).stderr
+    assert "it already exists" in site.edgectl(*words, code=1).stderr
     assert path.read_text() == first
     assert len(site.rows("token", "list")) == 1
 

@@ -141,11 +141,11 @@ def story(tmp_path_factory):
 def test_without_a_rollout_there_is_nothing_to_say(story):
     """And each command says so in its own words."""
     assert story.status()["phase"] == "idle"
-    assert "no rollout under way" in story.ec("rollout", "status", "web").stdout
+    assert "no rollout in progress" in story.ec("rollout", "status", "web").stdout
     for word in ("pause", "resume", "promote", "abort"):
         done = story.ec("rollout", word, "web", code=1)
-        assert f"cannot {word} web 1: no rollout is under way" in done.stderr
-    assert "web 1: done" in story.ec("rollout", "watch", "web").stderr
+        assert f"cannot {word} revision 1 of web: no rollout" in done.stderr
+    assert "revision 1 deployed" in story.ec("rollout", "watch", "web").stderr
 
 
 def test_an_unknown_name_is_not_found(story):
@@ -157,14 +157,14 @@ def test_an_unknown_name_is_not_found(story):
 def test_nothing_is_before_the_first_version(story):
     """What to do instead is said."""
     done = story.ec("rollout", "undo", "web", code=1)
-    assert "it is the first version; `edgectl delete web` ends" in done.stderr
+    assert "is its first revision; `edgectl delete web`" in done.stderr
 
 
 def test_an_undo_is_the_next_version_with_old_content(story):
     """Without limits it is everywhere at once."""
     story.ec("deploy", story.manifest("2"))
     done = story.ec("rollout", "undo", "web")
-    assert "web 2: back to what version 1 said" in done.stderr
+    assert "web: rolling back from revision 2 to 1" in done.stderr
     assert "~ image: web:2 (" in done.stderr
     assert set(story.versions().values()) == {3}
     assert story.rows("diff", story.manifest("1"))["parts"] == []
@@ -186,7 +186,7 @@ def test_history_lists_what_was(story):
 def test_an_undo_may_name_a_version(story):
     """One that there was."""
     assert (
-        "no such version"
+        "no such revision"
         in story.ec("rollout", "undo", "web", "--to", "9", code=3).stderr
     )
     assert story.rows("rollout", "undo", "web", "--to", "2") == {
@@ -220,15 +220,15 @@ def test_a_rollout_under_way_is_shown(story):
     assert (found["phase"], found["wave"], found["waves"]) == ("rolling", 1, 2)
     assert [unit["wave"] for unit in found["units"]] == [1, 2, 2]
     text = story.ec("rollout", "status", "web").stdout
-    assert text.startswith("web 6 (canary, over 5): rolling out, wave 1 of 2")
-    assert "wave 1 of 2: 0 of 1 proved, 1 changing" in text
-    assert "on n1: healthy, proving itself" in text
+    assert text.startswith("web: revision 6 (canary, replacing 5) rolling out, wave 1")
+    assert "wave 1 of 2: 0 of 1 verified, 1 updating" in text
+    assert "on n1: healthy, in bake time" in text
 
 
 def test_a_pause_is_signed_and_taken_back(story):
     """Each word says what it will do and what it did."""
     done = story.ec("rollout", "pause", "web")
-    assert "web 6 changes on no further device until it is resumed" in done.stderr
+    assert "revision 6 will reach no more devices" in done.stderr
     story.until("it is paused", lambda found: found["phase"] == "paused")
     assert "paused by an operator" in story.ec("rollout", "status", "web").stdout
     assert "it is paused" in story.ec("rollout", "pause", "web", code=1).stderr
@@ -250,7 +250,7 @@ def test_stopping_to_watch_cancels_nothing(story):
     watching.send_signal(signal.SIGINT)
     _, said = watching.communicate(timeout=hubs.PATIENCE)
     assert watching.returncode == 130
-    assert "web 6 goes on: `edgectl rollout watch web` comes back" in said
+    assert "revision 6 of web continues: `edgectl rollout watch web`" in said
     assert story.status()["phase"] == "rolling"
 
 
@@ -280,10 +280,10 @@ def test_a_failure_is_told_with_its_reason_and_its_log(story):
     done = story.ec("rollout", "watch", "web", code=6)
     assert "on n1" in done.stderr
     assert "    no such table: users" in done.stderr
-    assert "version 6 runs again" in done.stderr
+    assert "rolled back to revision 6" in done.stderr
     assert set(story.versions().values()) == {6}
     assert (
-        "failed and was taken back"
+        "failed and was rolled back"
         in story.ec("rollout", "pause", "web", code=1).stderr
     )
 
@@ -291,9 +291,9 @@ def test_a_failure_is_told_with_its_reason_and_its_log(story):
 def test_an_undo_goes_through_the_waves(story):
     """To the version that runs, as the next one."""
     done = story.ec("rollout", "undo", "web")
-    assert "web 7: back to what version 6 said" in done.stderr
+    assert "web: rolling back from revision 7 to 6" in done.stderr
     assert "= unchanged w.1" in done.stderr
-    assert "web 8: done" in done.stderr
+    assert "web: revision 8 deployed" in done.stderr
     assert set(story.versions().values()) == {8}
 
 
@@ -303,7 +303,7 @@ def test_an_abort_takes_everything_back(story):
     story.sign(9)
     story.until("n1 runs it", lambda found: found["units"][0]["version"] == 9)
     done = story.ec("rollout", "abort", "web")
-    assert "go back to version 8" in done.stderr
+    assert "roll back to revision 8" in done.stderr
     done = story.ec("rollout", "watch", "web", code=6)
     assert "aborted" in done.stderr
     assert set(story.versions().values()) == {8}
@@ -318,7 +318,7 @@ def test_a_newer_version_overtakes(story):
     story.sign(11)
     _, said = watching.communicate(timeout=hubs.PATIENCE)
     assert watching.returncode == 8
-    assert "someone signed version 11" in said
+    assert "revision 11 was deployed" in said
 
 
 def test_a_site_is_silent_while_somebody_works_there(story):
@@ -327,7 +327,7 @@ def test_a_site_is_silent_while_somebody_works_there(story):
     (quiet,) = story.rows("maintenance", "s", "2h")
     assert quiet["site"] == "s"
     assert "site s: maintenance until" in story.ec("get", "nodes").stderr
-    assert "nobody works" in story.ec("maintenance", "s", "--end").stdout
+    assert "no site is in maintenance" in story.ec("maintenance", "s", "--end").stdout
     assert story.rows("alerts") == []
 
 
@@ -348,4 +348,4 @@ def test_a_bundle_helps_others_and_holds_no_secret(story):
     assert '"N": "[removed]"' in files["deployments.json"]
     assert {row["name"] for row in json.loads(files["nodes.json"])} == set(NODES)
     assert "hunter2" not in "".join(files.values())
-    assert "there is one already" in story.ec(*write, code=1).stderr
+    assert "it already exists" in story.ec(*write, code=1).stderr

@@ -35,7 +35,7 @@ def test_the_fleet_is_seen_by_a_link_that_is_good_once(site):
     with serving:
         link = serving.stdout.readline().strip()
         browser = build_opener(HTTPCookieProcessor())
-        assert b"To the fleet" in browser.open(link).read()
+        assert b"Continue to the dashboard" in browser.open(link).read()
         address = link.rpartition("/enter/")[0]
         assert b"till-1" in browser.open(f"{address}/").read()
         with browser.open(f"{address}/live/") as told:

@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from edge.names import Slot
-from node.failover import takeover_order
+from edge.placement.takeover_order import rendezvous_weight
 from tests.support import sites
 from tests.support.labs import Lab, wait
 
@@ -187,7 +187,7 @@ def test_work_leaves_a_device_whose_podman_is_gone(fleet):
     """
     slot, holder = Slot("shop/shop.1"), only(fleet, SHOP_PORT)
     ids = {each["name"]: each["device"] for each in site(fleet, holder)["peers"]}
-    first, other = sorted(ids, key=lambda each: takeover_order.lot(slot, ids[each]))
+    first, other = sorted(ids, key=lambda each: rendezvous_weight(slot, ids[each]))
     socket = Path("/run/tutti") / fleet.name / first / "podman.sock"
     away = socket.rename(socket.with_suffix(".gone"))
 

@@ -135,7 +135,7 @@ def test_the_same_deploy_again_changes_nothing(fleet):
 
 def test_what_has_no_waves_is_watched_as_well(fleet):
     """Until all are healthy, as `deploy` does."""
-    assert "3 of 3 work" in fleet.edgectl("rollout", "watch", "web").stderr
+    assert "3/3 replicas healthy" in fleet.edgectl("rollout", "watch", "web").stderr
 
 
 @pytest.mark.long

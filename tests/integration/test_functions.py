@@ -192,7 +192,7 @@ def test_a_post_is_answered_by_a_run(lab: Lab, homes: dict[str, str]) -> None:
     told = lab.edgectl("run", "--again", "echo/echo@m2", code=6).stderr
     assert "ended with exit code 3" in told  # its message was "fail"
     told = lab.edgectl("run", "--again", "echo/echo@m1", code=1).stderr
-    assert "its message is not kept here" in told
+    assert "its message is no longer stored" in told
 
 
 def test_the_lan_has_the_ports_of_the_manifest(lab: Lab, homes: dict[str, str]) -> None:

@@ -445,7 +445,7 @@ def test_a_device_gives_its_own_folders_to_nobody(fleet, bob, who):
     machine = {"bob": bob, "fleet": fleet}[who]
     words = ("deploy", looking(machine, opened_secrets(fleet)), "--yes")
     said = machine.edgectl(*words, code=6).stderr
-    assert "no container gets Tutti's or Podman's own folders" in said
+    assert "no container may mount Tutti's or Podman's own folders" in said
     assert fleet.containers("n1", "peek") == []
     fleet.edgectl("delete", "peek")
 

@@ -147,7 +147,7 @@ def test_a_silent_name_server_holds_up_no_daemon(tmp_path):
         command = typed(tmp_path, "python", "-c", CONNECT)
         said = subprocess.run(command, cwd=ROOT, check=True, stdout=subprocess.PIPE)
     reason, turns = said.stdout.decode().splitlines()
-    assert reason == "cannot resolve hub.silent: the DNS server is silent"
+    assert reason == "cannot resolve hub.silent: the DNS server does not respond"
     assert int(turns) > 5
 
 

@@ -54,7 +54,7 @@ def test_a_hub_hands_nobody_on_to_its_last_life(tmp_path, postgresql):
             assert last_life.lock()
             hub.site.start()
             log = hub.site.folder / "hub.log"
-            hub.until("it follows", lambda: "follows" in log.read_text())
+            hub.until("it follows", lambda: "following" in log.read_text())
             files = Path(f"/proc/{hub.site.process.pid}/fd")
             with socket.create_connection(("127.0.0.1", hub.site.port)):
                 time.sleep(0.5)  # what must not happen took thousands by then

@@ -177,7 +177,7 @@ def test_the_follower_goes_on_for_a_lost_leader(fleet: HubsLab, fault, cure) -> 
     assert log.read_text().count("connected to the broker") == connections
 
 
-@pytest.mark.parametrize(("more", "moment"), [("", "took it in"), (STAGED, "wave 1")])
+@pytest.mark.parametrize(("more", "moment"), [("", "accepted"), (STAGED, "wave 1")])
 def test_a_deploy_outlives_its_leader(fleet: HubsLab, more: str, moment: str) -> None:
     """At once or in waves: the same command follows it to its end."""
     leader, before = fleet.both()[0], max(revisions(fleet))
@@ -220,8 +220,8 @@ def test_a_hub_behind_a_pooler_is_refused(fleet: HubsLab) -> None:
     wait(lambda: postgres.answers(url), "the pooler")
     fleet.machines.end(hubs[1], "edge-hub")
     said = refusal(fleet, hubs[1], f"edge-hub run --database {url}")
-    assert "a pooler is in between" in said
-    assert "name PostgreSQL's own port" in said
+    assert "pooler is in between" in said
+    assert "use PostgreSQL's own port" in said
     fleet.deploy()
     fleet.machines.end("db", "pooler")
     assert (fleet.both(), fleet.pid(hubs[0])) == (hubs, leading)
@@ -236,7 +236,7 @@ def test_a_hub_with_other_keys_is_refused(fleet: HubsLab) -> None:
     assert "it holds a hub already" in said
     fleet.lab.run(hubs[1], f"edge-hub init {other}")
     said = refusal(fleet, hubs[1], f"edge-hub move-database {url} {other}")
-    assert "another hub leads there" in said
+    assert "another hub is its leader" in said
     said = refusal(fleet, hubs[1], f"edge-hub run {other} --database {url}")
     assert "it belongs to a hub with other keys" in said
     fleet.deploy()
@@ -307,7 +307,7 @@ def test_a_read_only_database_refuses_changes_and_no_more(fleet: HubsLab) -> Non
     said = fleet.lab.edgectl("deploy", fleet.manifest(), code=None).stderr
     shown = revisions(fleet)
     postgres.ask(fleet.database, f"{change}off", "SELECT pg_reload_conf()")
-    assert "let it be written" in said
+    assert "make it writable" in said
     assert (shown, fleet.both()) == (before, hubs)
     fleet.deploy()
 
@@ -320,7 +320,7 @@ def test_a_full_database_refuses_changes_and_no_more(fleet: HubsLab) -> None:
     with without_room(fleet, "documents", "events", "reports"):
         said = fleet.lab.edgectl("deploy", path, code=None).stderr
         shown = revisions(fleet)
-    assert "make room on its disk" in said
+    assert "free up space on its disk" in said
     assert (shown, fleet.both()) == (before, hubs)
     fleet.lab.edgectl("deploy", path)
 
@@ -361,7 +361,7 @@ def test_devices_bring_back_what_a_database_forgot(fleet: HubsLab) -> None:
     with without_database(fleet):
         shutil.rmtree(data)
         copy.rename(data)
-    wait(lambda: "signs again" in fleet.lab.edgectl("events").stdout, "all", every=2)
+    wait(lambda: "signing resumed" in fleet.lab.edgectl("events").stdout, "all", every=2)
     assert (revisions(fleet), fleet.containers("web")) == (newest, containers)
     fleet.deploy()
 

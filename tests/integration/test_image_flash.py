@@ -123,7 +123,7 @@ def test_a_mounted_disk_is_refused(tmp_path: Path, device: str, image: Path) -> 
         tools.call("umount", place)
     assert done.returncode == 1
     shown = edgectl(tmp_path, "flash", str(image), device, given="n\n")
-    assert "holds ext4" in shown.stderr
+    assert "contains ext4" in shown.stderr
     assert f"it is in use; unmount {place} first" in done.stderr
 
 

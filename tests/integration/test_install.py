@@ -54,7 +54,7 @@ def test_an_environment_that_is_roots_alone_is_refused(root: Root) -> None:
     """The hub has a user of its own; a strict umask leaves it nothing to start."""
     root.run("chmod", "700", "/opt/tutti")
     said = hub(root, "install", code=1)
-    assert "others may not read /opt/tutti; run `chmod -R go+rX /opt/tutti`" in said
+    assert "/opt/tutti is not world-readable; run `chmod -R go+rX /opt/tutti`" in said
     root.run("sh", "-c", "chmod -R go+rX /opt/tutti")
 
 

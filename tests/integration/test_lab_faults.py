@@ -126,7 +126,7 @@ def test_a_partition_divides_its_groups_and_nobody_else(fleet, line):
     assert line.passes("n1", "n2")
     assert not line.passes("n1", "n3")
     assert not line.passes("n3", "n2")
-    assert fleet.troubles()["n3"] == ("divided off with nobody",)
+    assert fleet.troubles()["n3"] == ("partitioned with no other machine",)
     fleet.faults.partition((("n1",), ("n2",)))
     assert line.passes("n3", "n1")
     assert not line.passes("n1", "n2")
@@ -136,14 +136,14 @@ def test_a_partition_divides_its_groups_and_nobody_else(fleet, line):
 
 def test_a_machine_stands_in_one_group(fleet):
     """Anything else says nothing clear."""
-    with pytest.raises(LabError, match="name each machine in one group"):
+    with pytest.raises(LabError, match="a group is empty or repeats a machine"):
         fleet.faults.partition((("n1", "n2"), ("n2", "n3")))
 
 
 def test_a_delayed_line_is_late_by_its_span_each_way(fleet, line):
     """Every frame by a time of its own; others are as quick as before."""
     fleet.faults.delay("n1", 0.05, 0.15)
-    assert fleet.troubles()["n1"] == ("50 to 150 ms late",)
+    assert fleet.troubles()["n1"] == ("50 to 150 ms delay",)
     wait_for_relay(line)
     for one, other in (("n1", "n2"), ("n2", "n1")):
         times = [line.took(one, other) for _ in range(20)]
@@ -248,14 +248,14 @@ def test_a_frozen_program_stands_still_until_it_is_thawed(fleet, lab):
 
 def test_only_a_program_that_runs_is_frozen(fleet):
     """Otherwise the fault would be believed and not be there."""
-    with pytest.raises(LabError, match="cannot find edge-node on n2: none runs"):
+    with pytest.raises(LabError, match="cannot find edge-node on n2: not running"):
         fleet.freeze("n2")
 
 
 def test_a_hog_is_busy_until_it_is_ended(fleet, lab):
     """And takes its loops along."""
     fleet.faults.hog("n2", 2, 60)
-    assert fleet.troubles()["n2"] == ("a hog is busy",)
+    assert fleet.troubles()["n2"] == ("CPU hog is running",)
     inside = network_of(lab)
     end = time.monotonic() + 3
     while len(loops(inside)) < 2:
@@ -312,8 +312,8 @@ def test_the_commands_say_what_is_wrong(fleet, lab):
     run((*words, "partition", "--name", NAME, "n1,n2", "n3"), environment)
     shown = run((*words, "status", "--name", NAME), environment)
     assert "nothing it sends arrives" in shown
-    assert "10 to 20 ms late" in shown
-    assert "divided off with n2" in shown
+    assert "10 to 20 ms delay" in shown
+    assert "partitioned with n2" in shown
     run((*words, "heal", "--name", NAME), environment)
     assert not any(fleet.troubles().values())
     assert json.loads(

@@ -398,7 +398,7 @@ def test_power_loss_takes_everything_of_the_machine(lab: Tried) -> None:
 
 def test_a_machine_without_power_cannot_be_reached(lab: Tried) -> None:
     """The message says what to do."""
-    with pytest.raises(LabError, match="cannot reach n1: it has no power; boot it"):
+    with pytest.raises(LabError, match="cannot reach n1: it is powered off; boot it"):
         lab.substrate.enter("n1")
 
 
@@ -412,7 +412,7 @@ def test_what_ran_before_power_loss_can_be_started_after_it(lab: Tried) -> None:
 
 def test_a_machine_with_power_is_not_booted(lab: Tried) -> None:
     """It would lose what it runs."""
-    with pytest.raises(LabError, match="cannot boot n1: it has power"):
+    with pytest.raises(LabError, match="cannot boot n1: it is already on"):
         lab.substrate.boot("n1")
 
 
@@ -480,7 +480,7 @@ def test_a_lab_of_the_same_name_elsewhere_is_refused(
 def test_a_lab_of_another_shape_is_refused(lab: Tried, home: Path) -> None:
     """`up` with other nodes means another lab."""
     places = layout.parse_places(3, None)
-    with pytest.raises(LabError, match=f"cannot bring up lab {NAME}: another is there"):
+    with pytest.raises(LabError, match=f"cannot bring up lab {NAME}: the name is taken"):
         Substrate(layout.plan(NAME, SUBNET, places, home)).up()
 
 

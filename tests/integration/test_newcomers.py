@@ -78,7 +78,7 @@ def test_a_first_approval_is_a_persons_word(shop):
     done = shop.ec(*SET, given=b"1", code=1)
     id_of_n1 = shop.stage.puppets["n1"].id
     assert f"n1 at lab: {id_of_n1}, joined 20" in done.stderr
-    assert "n1 did not get till/card: nobody approved it" in done.stderr
+    assert "n1 did not get till/card: it is not approved" in done.stderr
     assert shop.held("n1") == {"n1": {}}
     shop.ec("secret", "sync", "--yes")
     shop.site.until("n1 holds it", lambda: shop.held("n1")["n1"] == {"till/card": b"1"})
@@ -120,7 +120,7 @@ def test_whoever_takes_a_name_gets_no_secret_that_waited_for_it(shop):
     manifest = shop.manifest("sensor", "token", sites='["lab"]')
     bob.edgectl("deploy", manifest, "--timeout", "2s", "--yes", code=6)
     done = shop.ec("secret", "sync", "--yes")
-    assert "set it anew if you mean that one to have it" in done.stderr
+    assert "set it again if this deployment should have it" in done.stderr
     assert "sensor/token" not in shop.held("n1")["n1"]
     shop.ec(*words, given=b"for bob")
 
@@ -149,8 +149,8 @@ def test_a_removed_operators_token_lets_nobody_in(shop):
     join = anna.edgectl(*words).stdout
     shop.stage.join("n2", join)
     done = shop.ec("operator", "remove", "anna")
-    assert "by which n2 joined: edgectl token revoke v-" in done.stderr
-    with pytest.raises(RequestError, match="nobody who may sign today"):
+    assert "used by n2: edgectl token revoke v-" in done.stderr
+    with pytest.raises(RequestError, match="signer is no longer authorised"):
         puppets.Puppet("late", join).enrol()
     (void,) = [row for row in shop.rows("token", "list") if row["state"] == "void"]
     shop.ec("token", "revoke", void["id"], "--yes")
@@ -181,13 +181,13 @@ def test_what_a_removed_operator_deployed_can_be_deployed_anew(shop):
     manifest = shop.manifest("radio")
     words = ("deploy", manifest, "--yes")
     dora.edgectl(*words)
-    assert "radio 1: nothing to change" in shop.ec(*words).stderr
+    assert "radio: revision 1 unchanged" in shop.ec(*words).stderr
     shop.ec("operator", "remove", "dora")
     said = dora.edgectl("doctor", code=1).stdout
-    assert "root removed the operator" in said
-    assert "ask whoever has the root key" in said
-    assert "radio 2: the hub took it" in shop.ec(*words).stderr
-    assert "radio 2: nothing to change" in shop.ec(*words).stderr
+    assert "an operator that root removed" in said
+    assert "ask the holder of the root key" in said
+    assert "radio: revision 2 accepted" in shop.ec(*words).stderr
+    assert "radio: revision 2 unchanged" in shop.ec(*words).stderr
 
 
 @pytest.mark.long
@@ -237,5 +237,5 @@ def test_who_removes_itself_is_told_what_it_cannot_end(shop):
 def test_root_removes_operators_without_being_one(shop):
     """Its own operator was removed just now; a key may be stolen all the same."""
     done = shop.ec("operator", "remove", "gina")
-    assert "cannot say what it signed" in done.stderr
+    assert "cannot list what it signed" in done.stderr
     assert "gina may no longer sign" in done.stderr

@@ -89,7 +89,7 @@ def test_one_with_an_authority_of_its_own(lab):
 def test_one_that_breaks_off_and_one_that_is_slow(lab, fault):
     """In every layer; at 100 kB/s."""
     forget(lab)
-    assert f"{fault} 1: done" in deploy(lab, fault, fault)
+    assert f"{fault}: revision 1 deployed" in deploy(lab, fault, fault)
 
 
 def test_a_power_cut_in_a_slow_layer(lab):

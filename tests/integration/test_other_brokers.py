@@ -144,8 +144,8 @@ def test_the_cluster_passes_and_its_ways_are_named(cluster):
     """Neither of them is a fault: the hub makes up for both."""
     found = checked(cluster.hub, "ok")
     assert list(found) == list(MEANINGS)
-    assert "ignores capital letters" in found["capitals"]
-    assert "not at every machine" in found["retained"]
+    assert "ignores case" in found["capitals"]
+    assert "not on every machine" in found["retained"]
 
 
 @pytest.mark.long

@@ -47,7 +47,7 @@ def test_a_device_is_passed_on(lab: Lab) -> None:
     """It reports, and gets new work."""
     wait(lambda: state(lab, "n2") != "ready", "n2 to be missed", within=WITHIN)
     wait(lambda: state(lab, "n2") == "ready", "n2 to be back", within=WITHIN)
-    assert "passed on by a neighbour" in lab.run("n2", "edge-node status")
+    assert "through a neighbour" in lab.run("n2", "edge-node status")
     lab.edgectl("deploy", lab.manifest("web", WEB))
     assert lab.fetch("n2") == "web 1 on web-n2"
 

@@ -173,7 +173,7 @@ def test_pictures_are_taken(fleet):
     fleet.lab("kill", "n1")
     with browser.visitor(fleet, "broker") as visitor:
         page = visitor.look("/")
-        expect(page.locator("#needs")).to_contain_text(f"{LOST} is dead")
+        expect(page.locator("#attention")).to_contain_text(f"{LOST} is dead")
         page.goto(PAGES["site"])
         expect(page.locator("#loss")).to_contain_text("queue.1 answers on")
         page.goto(PAGES["deployment"])

@@ -150,9 +150,9 @@ def test_what_is_printed_makes_a_fleet(root: Root, services: ExitStack) -> None:
     line = found(r"edgectl (fleet init .*)", said)
     words = line.replace("NAME", "shop").replace("SITE", "market").split()
     said = root.run(EDGECTL, *words, "--no-passphrase")
-    assert "on which edge-node is installed" in said
+    assert "requires edge-node to be installed" in said
     said = root.run("sh", "-c", found(r"^echo .*", said))
-    assert "see that Podman can start a container" in said
+    assert "check that Podman can start a container" in said
     socket = "unix:///run/podman/podman.sock"
     root.run("mkdir", "-p", "/run/podman")
     serve(root, services, "podman", "system", "service", "--time=0", socket)

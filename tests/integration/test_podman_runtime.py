@@ -95,9 +95,9 @@ async def test_the_last_lines_of_both_streams_are_read(device, web):
 async def test_a_command_that_hangs_is_not_piled_up(device, web):
     """The next probe says so instead of starting another."""
     container = await device.running(replica(web, command=SLEEP))
-    with pytest.raises(Unreachable, match="nothing came"):
+    with pytest.raises(Unreachable, match="timed out"):
         await device.runtime.execute(container.id, ["sleep", "60"], within=0.5)
-    with pytest.raises(RuntimeFailure, match="has not ended"):
+    with pytest.raises(RuntimeFailure, match="still running"):
         await device.runtime.execute(container.id, ["true"], within=5)
 
 

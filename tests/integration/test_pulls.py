@@ -185,7 +185,7 @@ async def test_image_without_room_is_refused_before_a_layer_comes(
     wanted, image_id = pull(pushed, "plain"), pushed.platforms[0].image_id
     tight = free(DISK_RESERVE + 1 * MIB)
     fetching.room = lambda: tight
-    with pytest.raises(RuntimeFailure, match="stay free"):
+    with pytest.raises(RuntimeFailure, match="reserved"):
         await fetching.fetch(wanted)
     assert sum(sent(log, "blobs")) < 100
     assert fetching.needed[image_id] > 1 * MIB

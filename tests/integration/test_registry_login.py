@@ -89,7 +89,7 @@ def test_a_login_is_tried_before_it_is_sealed(shop):
     words = ("registry", "login", shop.host, *LOGIN)
     assert "--ca FILE" in shop.ec(*words, given=b"secret\n", code=4).stderr
     said = shop.ec(*words, *ca, given=b"wrong\n", code=4).stderr
-    assert "it refuses our account" in said
+    assert "credentials rejected" in said
     windows = shop.site.folder / "ca.cer"  # it exports them so, and marks texts
     pem = (shop.site.folder / "ca.pem").read_text()
     windows.write_bytes(ssl.PEM_cert_to_DER_cert(pem))
@@ -229,4 +229,4 @@ def test_a_new_login_for_a_mirror_reaches_whoever_asks_it(shop):
     over = Access(registry=AWAY)
     shop.site.until("n1 has none", lambda: shop.held("n1", AWAY) == over)
     path = str(shop.site.folder / "far.toml")
-    assert "cannot ask registry" in shop.ec("plan", path, code=1).stderr
+    assert "cannot reach registry" in shop.ec("plan", path, code=1).stderr

@@ -77,7 +77,7 @@ def test_a_good_version_goes_to_the_canary_and_then_to_all(fleet):
     wait(lambda: is_in(fleet, 2, "done"), "the rollout to be done")
     assert versions(fleet) == [2, 2, 2]
     said = fleet.edgectl("events").stdout
-    assert said.index("wave 1 of 2 is open") < said.index("wave 2 of 2 is open")
+    assert said.index("wave 1 of 2 started") < said.index("wave 2 of 2 started")
 
 
 def test_a_bad_version_fails_on_the_canary_only(fleet):

@@ -65,7 +65,7 @@ def test_a_job_that_floods_its_output_is_stopped_while_it_writes(lab: Lab) -> No
     flood = "busybox dd if=/dev/zero of=/run/edge/out/flood.bin bs=1M count=100"
     path = job(lab, "flood", f"trap '' TERM; {flood}; busybox sleep 1000")
     said = lab.edgectl("deploy", "--timeout", "60s", path, code=6).stderr
-    assert "it handed on more than 64 MiB" in said, said
+    assert "its output exceeds 64 MiB" in said, said
     assert not list(lab.state.rglob("flood.bin"))
     lab.edgectl("delete", "flood")
 
@@ -101,7 +101,7 @@ def test_a_job_runs_when_it_is_called(lab: Lab) -> None:
     assert (row["outcome"], row["attempts"], row["code"]) == ("done", 1, 0)
     lab.edgectl("deploy", job(lab, "called", "echo no; exit 4", more))
     said = lab.edgectl("run", "called", code=6)
-    assert "ended with 4" in said.stderr
+    assert "exited with 4" in said.stderr
     wait(lambda: lab.rows("runs", "called", "--failed"), "the failure to be told")
     assert "failed" in lab.edgectl("runs").stdout
     lab.edgectl("delete", "called")
@@ -172,7 +172,7 @@ def test_a_shop_rests_outside_of_its_hours(lab: Lab) -> None:
         (row,) = lab.rows("ps", "shop")
         assert row["state"] == state
         assert len(lab.containers(row["node"], "shop")) == count
-    assert "rests until" in lab.edgectl("ps", "shop").stdout
+    assert "paused until" in lab.edgectl("ps", "shop").stdout
     lab.edgectl("delete", "shop")
 
 

@@ -36,7 +36,7 @@ def test_a_busy_replica_gets_a_second_one(tmp_path) -> None:
         deploy("2")
         wait(lambda: healthy() == [2, 2], "a second replica", within=420, every=10)
         assert "2 of 1\N{EN DASH}2" in lab.edgectl("ps").stdout
-        assert "replicas go from 1 to 2" in lab.edgectl("events").stdout
+        assert "scaling from 1 to 2" in lab.edgectl("events").stdout
         shown = lab.manifest("shown", lab.edgectl("show", "busy").stdout)
         lab.edgectl("diff", "--exit-code", shown)
         deploy("3")

@@ -128,7 +128,7 @@ def test_a_good_version_reaches_all_and_a_bad_one_is_taken_back(story):
     assert (load.failed, load.most_refused) == (0, 1)
     assert "unhealthy: answered 500" in said
     assert "    web bad: cannot find my table" in said
-    assert f"version {story.good} runs again" in said
+    assert f"rolled back to revision {story.good}" in said
 
 
 @pytest.mark.long
@@ -138,7 +138,7 @@ def test_what_was_taken_back_may_be_tried_again(story):
     story.lab.edgectl("deploy", path, "--yes", code=6)
     story.newest += 1
     said = story.lab.edgectl("deploy", path, "--yes", code=6).stderr
-    assert f"web {story.newest}: the hub took it" in said
+    assert f"web: revision {story.newest} accepted" in said
     story.settle()
 
 
@@ -202,10 +202,10 @@ def test_a_resume_goes_on_without_the_canary_that_failed(story):
     """The next wave believes the operator's word, and pauses at its own failure."""
     limits = ROLLOUT.replace('"rollback"', '"pause"')
     said = story.lab.edgectl("deploy", story.manifest("bad", limits), "--yes", code=6)
-    assert "`edgectl rollout resume web` goes on without what failed" in said.stderr
+    assert "`edgectl rollout resume web` skips the failed devices" in said.stderr
     assert len(story.tried) == 1
     said = story.lab.edgectl("rollout", "resume", "web", "--yes")
-    assert "goes on to wave 2 of 2 without proof" in said.stderr
+    assert "continue to wave 2 of 2 without health proofs" in said.stderr
     wait(lambda: len(story.tried) == 2, "one device of the next wave to try it")
     wait(lambda: rollouts.is_in(story.lab, "web", story.newest, "paused"), "a pause")
     assert len(story.tried) == 2

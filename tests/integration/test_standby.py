@@ -28,7 +28,7 @@ from edge.ctl.standby import client
 client.run(sys.argv[1:])
 print("begins anew")
 """
-WITHOUT = "from edge.install.programs import begin; begin()"
+WITHOUT = "from edge.ctl.startup import run_command; run_command()"
 ANEW = "begins anew\n"
 PASSWORD = "only-for-the-unlocking-shell"
 CTRL_C, CTRL_Z = b"\3", b"\x1a"

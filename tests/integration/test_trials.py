@@ -138,7 +138,7 @@ def test_a_device_goes_back_by_itself_with_the_hub_gone(device):
     assert device.fetch("n1")
     assert kinds(device, "web/web.1") == ["trial", "bad", "went back"]
     said = device.run("n1", "edge-node status")
-    assert "bad     web/web.1 revision 2: unhealthy: answered 404" in said
+    assert "failed  web/web.1 revision 2: unhealthy: answered 404" in said
     assert "        | this version does not work" in said
     device.lab("boot", "hub")
     wait(lambda: failures(device, 2), "the hub to hear why")

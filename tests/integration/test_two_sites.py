@@ -72,7 +72,7 @@ def test_a_service_is_called_from_another_site(lab: Lab) -> None:
 
 def test_people_see_the_tunnel(lab: Lab) -> None:
     """That it is there, and that both sites hear each other."""
-    for word in ("reaches site b from n", "hears site b at the relay"):
+    for word in ("linked to site b via the relay", "relay link to site b is up"):
         wait(lambda w=word: w in lab.edgectl("events", "-l", "site=a").stdout, word)
 
 

@@ -13,7 +13,7 @@ import msgspec
 import pytest
 
 from edge import manifest
-from edge.ctl.rollout.advice import advice
+from edge.ctl.rollout.rollout_text import advice
 from edge.model import Security, Workload
 from node.containers import container_spec
 from node.containers.actions import Start, Stop
@@ -187,7 +187,7 @@ async def test_a_device_opens_for_the_user_that_is_named(device, box, stick):
     security = Security(capabilities=(*BECOMES, "DAC_OVERRIDE"))
     replica = wanted(name, image, user="", security=security, **asked)
     await start(device, replica)
-    await until_advised(device, replica, "may not open the device")
+    await until_advised(device, replica, "cannot open the device")
     container = await device.one(replica)
     await device.runtime.remove(container.id)
     await comes_back(device, wanted(name, image, **asked))

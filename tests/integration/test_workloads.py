@@ -113,7 +113,7 @@ def test_an_image_signed_before_the_first_device_of_its_kind_runs(lab, monkeypat
     wait(lambda: lab.containers("n1", "later") == [container], "the container")
     text = PLAIN.replace("NAME", "later").replace("web:1", "web:2")
     said = lab.edgectl("deploy", lab.manifest("later", text)).stderr
-    assert "nothing to change" in said
+    assert " unchanged" in said
     lab.edgectl("delete", "later")
 
 

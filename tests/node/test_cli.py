@@ -163,4 +163,4 @@ def test_a_join_file_that_an_editor_marked_is_read(tmp_path, capsys):
     join.write_bytes(b"\xef\xbb\xbfcolour = 1\r\n")
     with pytest.raises(SystemExit):
         cli.main(["run", "--join", str(join), "--state", str(tmp_path / "state")])
-    assert "no join file of this version ('colour')" in capsys.readouterr().err
+    assert "unknown or missing key ('colour')" in capsys.readouterr().err

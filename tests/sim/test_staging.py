@@ -17,9 +17,9 @@ def test_a_good_version_goes_through_all_waves() -> None:
     shop.until(lambda: shop.phase() == "done")
     assert shop.count(2) == 6
     assert [line.partition(" ")[2] for line in shop.told().splitlines()] == [
-        "web revision 2: wave 1 of 3 is open",
-        "web revision 2: wave 2 of 3 is open",
-        "web revision 2: wave 3 of 3 is open",
+        "web revision 2: wave 1 of 3 started",
+        "web revision 2: wave 2 of 3 started",
+        "web revision 2: wave 3 of 3 started",
         "web revision 2 is done",
     ]
 
@@ -131,7 +131,7 @@ def test_a_slot_that_is_taken_over_runs_what_its_neighbour_may() -> None:
     shop.until(lambda: shop.count(1) == 2)
     shop.world.nodes[holder].boot()
     shop.until(lambda: shop.phase() == "paused")
-    assert shop.told().endswith("no device of wave 1 can prove revision 2")
+    assert shop.told().endswith("no device in wave 1 can verify revision 2")
     shop.say("promote", 1, target=2, wave=1)
     shop.until(lambda: shop.phase() == "done")
     assert shop.count(2) == 2

@@ -27,7 +27,7 @@ def test_one_that_comes_after_the_canary_was_revoked_changes_on_a_promote() -> N
     shop.deploy(2, fallback=1, limits=limits)
     shop.until(lambda: shop.phase() == "done")
     revoke(shop, "n2")
-    assert shop.told().endswith("`edgectl rollout promote web` does without")
+    assert shop.told().endswith("`edgectl rollout promote web` overrides this")
     shop.world.nodes["n5"].boot()
     shop.world.run(shop.world.kernel.now + 60.0)
     assert shop.versions()["n5"] == [1]
@@ -48,7 +48,7 @@ def test_one_that_comes_after_the_failed_one_was_revoked_goes_back_on_an_abort()
     shop.world.nodes["n5"].kill()
     shop.until(lambda: shop.phase() == "failed")
     revoke(shop, "n6")
-    assert shop.told().endswith("`edgectl rollout abort web` ends it there")
+    assert shop.told().endswith("`edgectl rollout abort web` rolls it back")
     shop.world.nodes["n5"].boot()
     shop.world.run(shop.world.kernel.now + 60.0)
     assert shop.versions()["n5"] == [2]

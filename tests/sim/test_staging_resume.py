@@ -126,7 +126,7 @@ def test_what_failed_during_a_pause_goes_on_by_a_promote_only() -> None:
     desk.shop.until(lambda: any(unit.assigned == 2 for unit in desk.shop.units()))
     assert desk.say("pause") == ""
     desk.shop.until(lambda: any(unit.bad for unit in desk.shop.units()))
-    assert "it failed on n2 while it was paused" in desk.say("resume")
+    assert "it failed on n2 while paused" in desk.say("resume")
     assert desk.say("promote") == ""
     desk.shop.until(lambda: desk.shop.phase() == "done")
 

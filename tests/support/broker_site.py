@@ -20,6 +20,7 @@ from hub.broker import mosquitto_config
 from hub.broker.mosquitto import Material, Mosquitto, Supervision
 from hub.keys import authority
 from hub.keys.authority import Authority
+from tests.support.pem import common_name
 
 HOST = "127.0.0.1"
 FLEET = FleetName("shop")
@@ -35,7 +36,7 @@ class Person:
         """Keep both; `tls` is how the person connects."""
         self.certificate = certificate
         self.serial = authority.serial(certificate)
-        self.name = authority.common_name(certificate)
+        self.name = common_name(certificate)
         self.tls = tls.device_context(ca, certificate, seed)
 
 

@@ -299,13 +299,13 @@ def happened() -> tuple[Event, ...]:
 
     prices: dict[str, Any] = {"slot": "prices/prices.7", "term": 2, "taken_after": 0.9}
     queue: dict[str, Any] = {"slot": "payments/queue.7", "term": 2, "taken_after": 7.4}
-    reason = "silent for 0.9 s; probes in vain: 9 directly, 10 through neighbours"
+    reason = "silent for 0.9 s; unanswered probes: 9 directly, 10 through neighbours"
     dead: dict[str, Any] = {"dead_after": 0.9, "text": reason}
     others = [f"{site}-{each}" for each in STORE if each != "till-2"]
     return (
         told(at("2:14"), "rollout", "signs", "revision 8 failed, all are back at 7"),
         told(at("9:12:03"), "disconnected", "broker", "connection lost"),
-        told(at("9:16:11"), "connected", "broker", "publishing everything again"),
+        told(at("9:16:11"), "connected", "broker", "republishing all retained messages"),
         *(at_store("dead", each, 0.9, **dead) for each in others),
         at_store("takeover", f"{site}-till-3", 0.9, **prices),
         at_store("served", f"{site}-till-3", 1.6, **prices, served_after=1.6),

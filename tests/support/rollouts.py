@@ -70,7 +70,7 @@ def deploying(
 def has_gone_back(lab: Lab, node: str, version: int) -> bool:
     """Whether a device gave a version up."""
     return any(
-        each["kind"] == "went back" and f"revision {version} gave way" in each["text"]
+        each["kind"] == "went back" and f"from revision {version} to" in each["text"]
         for each in sites.written(lab, node)
     )
 

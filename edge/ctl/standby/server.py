@@ -18,6 +18,7 @@ from typing import TextIO, cast
 
 from msgspec import Struct
 
+from edge.ctl import startup
 from edge.ctl.home import agent
 from edge.ctl.output.exits import Exit
 from edge.ctl.standby import client
@@ -204,7 +205,7 @@ def _run_command(request: Typed, descriptors: list[int]) -> None:
     first, second, third = request.streams
     sys.stdin = _stream(0, "r", first)
     sys.stdout, sys.stderr = _stream(1, "w", second), _stream(2, "w", third)
-    import_module("edge.install.programs").begin()
+    startup.run_command()
 
 
 def _stream(number: int, mode: str, codec: str) -> TextIO:

@@ -113,7 +113,7 @@ class Disk(Store):
             return
         self._require_space()
         for each in written:
-            self._note_box(each.document)
+            self._track_new_secret(each.document)
             name = _name(each.document)
             self.content.envelopes[name] = (each.document, each.envelope)
             if each.document.stream in self.missing:

@@ -21,10 +21,10 @@ class SimRuns(Runs, kw_only=True):
         has_clock = wall >= self.floor()
         return JobMoment(wall=wall, since_boot=self.clock(), has_clock=has_clock)
 
-    def _handed(self, slot: Slot, *, is_running: bool) -> int:  # noqa: ARG002 - as the real one
+    def _output_size(self, slot: Slot, *, is_running: bool) -> int:  # noqa: ARG002 - as the real one
         return 0
 
-    def _hands_on(self, slot: Slot) -> bool:  # noqa: ARG002 - as the real one
+    def _has_consumers(self, slot: Slot) -> bool:  # noqa: ARG002 - as the real one
         return False
 
     def _sweep(self, deployment: str) -> None:

@@ -83,7 +83,7 @@ def test_a_new_version_that_needs_a_taken_port_is_no_longer_its_own() -> None:
     newer = builders.deployment(version=2, workloads=(needs,))
     made.take(judge(signed(newer), made.ledger, NOW))
     (why,) = carry_out(made).placement.unplaced
-    assert "taken by a program of the device" in why.reasons["n1"]
+    assert "taken by another program on the device" in why.reasons["n1"]
 
 
 def test_what_keeps_its_node_without_a_filters_leave_is_not_without_a_place() -> None:

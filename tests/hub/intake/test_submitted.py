@@ -123,11 +123,11 @@ def test_members_and_requests_get_certificates() -> None:
 @pytest.mark.parametrize(
     ("document", "traits"),
     [
-        (builders.deployment(), {"is_moving"}),
-        (builders.node(N1), {"is_moving"}),
-        (builders.revocation(), {"is_moving", "is_revoking"}),
-        (builders.trusted(2), {"is_moving", "is_founding"}),
-        (builders.member(Device("n3")), {"is_joining"}),
+        (builders.deployment(), {"affects_placement"}),
+        (builders.node(N1), {"affects_placement"}),
+        (builders.revocation(), {"affects_placement", "has_revocation"}),
+        (builders.trusted(2), {"affects_placement", "has_trust"}),
+        (builders.member(Device("n3")), {"has_member"}),
         (builders.voucher("v2"), set()),
     ],
 )
@@ -136,7 +136,7 @@ def test_what_follows_depends_on_the_kind(
 ) -> None:
     """Places, the broker's door, the whole fleet."""
     taken = submitted.take(state, [signed(document)], NOW)
-    every = ("is_moving", "is_revoking", "is_founding", "is_joining", "is_viewing")
+    every = ("affects_placement", "has_revocation", "has_trust", "has_member", "has_viewer")
     assert {name for name in every if getattr(taken, name)} == traits
 
 

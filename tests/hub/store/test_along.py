@@ -34,5 +34,5 @@ async def test_who_read_along_knows_what_a_new_start_would(
         warm, cold = along.whole(), state.restore(key, thread.read(store))
     assert (warm.term, warm.heard[n1.id].report.seq, warm.damaged) == (7, 7, [])
     assert warm.ledger.heads == cold.ledger.heads
-    for name in ("heard", "assignments", "holdings", "issued", "placed", "instances"):
+    for name in ("reports", "assignments", "slot_owners", "issued", "placed", "instances"):
         assert getattr(warm, name) == getattr(cold, name), name

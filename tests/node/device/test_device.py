@@ -102,7 +102,7 @@ def test_a_server_is_judged_by_what_has_passed_for_sure(tmp_path):
     dates = {"notBefore": "Jan  1 00:00:00 1970 GMT"}
     device.ledger.floor = a.NOW
     device.judge_peer({**dates, "notAfter": ends(a.NOW + 1)})
-    with pytest.raises(TrustError, match="its certificate ended"):
+    with pytest.raises(TrustError, match="its certificate expired"):
         device.judge_peer({**dates, "notAfter": ends(a.NOW - 1)})
 
 

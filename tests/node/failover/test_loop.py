@@ -276,7 +276,7 @@ def strict(start: Start, monkeypatch: pytest.MonkeyPatch) -> Site:
     made_at[0] = 120.0
     site.failover.voter.take_up(1, [site.failover.me], 0.0)
     site.turn()
-    monkeypatch.setattr(site.leases, "ensure", lambda _: None)
+    monkeypatch.setattr(site.leases, "ensure_running", lambda _: None)
     monkeypatch.setattr(site.leases, "is_guarded", lambda _: True)
     monkeypatch.setattr(site.leases, "has_seen", lambda _: True)
     return site

@@ -41,7 +41,7 @@ def dripping() -> Iterator[str]:
 
 def test_a_hub_that_is_never_done_is_given_up(monkeypatch: pytest.MonkeyPatch) -> None:
     """Without an end to the whole call this would not return: no byte is late."""
-    monkeypatch.setattr(https, "CALL_MAX", 0.3)
+    monkeypatch.setattr(https, "REQUEST_TIMEOUT", 0.3)
     with dripping() as url, pytest.raises(Unreachable, match="timed out"):
         HubApi(url, tls.unverified_context()).trust(0)
 

@@ -141,7 +141,7 @@ def test_a_full_disk_is_named():
     assert trouble(nodes=(node(facts=facts),)) == []  # it does not know its disk
     facts = replace(facts, disk_total=10_000 * MIB)
     (found,) = trouble(nodes=(node(facts=facts), node(name="n2")))
-    assert found.text == "n1: its disk is full, 3 MiB are free: it fetches no image"
+    assert found.text == "n1: its disk is full (3 MiB free), so it cannot pull images"
     assert "podman system df" in found.advice
 
 

@@ -27,7 +27,7 @@ def test_where_nothing_can_be_written_no_token_is_handed_in(tmp_path):
     path = tmp_path / "join.toml"
     path.write_text("another")
     with (
-        pytest.raises(StoreError, match="there is one already"),
+        pytest.raises(StoreError, match="it already exists"),
         outlet.written(path, "seed", "v-1"),
     ):
         pytest.fail("handed in")

@@ -43,7 +43,7 @@ def server():
 
 def test_what_is_posted_after_a_long_question_arrives(server, monkeypatch):
     """The hub closed the connection while a person made up their mind."""
-    monkeypatch.setattr(web, "RESTS_FOR", 0.1)
+    monkeypatch.setattr(web, "IDLE_MAX", 0.1)
     at = web.address(f"http://127.0.0.1:{server.server_port}")
     with web.Connection(at, None) as connection:
         assert connection.post("/", b"1").status == 200
@@ -73,7 +73,7 @@ def test_a_connection_is_opened_ahead(server):
 
 def test_what_was_opened_long_ago_is_opened_again(server, monkeypatch):
     """A passphrase was typed meanwhile, and the hub closes who says nothing."""
-    monkeypatch.setattr(web, "FRESH_FOR", 0.1)
+    monkeypatch.setattr(web, "PREFETCH_MAX_AGE", 0.1)
     at = web.address(f"http://127.0.0.1:{server.server_port}")
     with web.Connection(at, None) as connection:
         connection.ask_ahead((), {})

@@ -100,7 +100,7 @@ def test_a_state_says_why_where_there_is_a_reason():
     assert tables.nodes([row], a.NOW).endswith("10.0.0.1  n2: silent for 9 s")
     full = FactsRow(architecture="arm64", memory=1, cpus=1, disk_total=10 * 2**30)
     row = msgspec.structs.replace(NODE, facts=full)
-    assert "its disk is full, 0 MiB are free" in tables.nodes([row], a.NOW)
+    assert "its disk is full (0 MiB free)" in tables.nodes([row], a.NOW)
 
 
 def test_a_term_is_shown_where_work_changed_hands():

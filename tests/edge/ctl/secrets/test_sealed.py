@@ -43,7 +43,7 @@ def test_a_copy_given_another_recipient_does_not_open():
     ledger = a.ledger_of([a.signed(a.trusted())])
     mine = next(each for each in copies(VALUE, N1) if each.recipient == N1.id)
     bent = msgspec.structs.replace(mine, recipient=N2.id)
-    with pytest.raises(TrustError, match="something else"):
+    with pytest.raises(TrustError, match="another secret or recipient"):
         trust.open_secret(bent, N1.seal, ledger)
 
 

@@ -33,7 +33,7 @@ def test_the_worst_comes_first_each_with_its_cause() -> None:
     assert failing == "On display-1 it exited 9 times: cannot open /dev/dri/card0."
     assert covered == "No service is down: a neighbour took over."
     assert silent.startswith("All 7 devices went offline at once: most likely")
-    assert alone.endswith(" and 3 more passed on its sign of life. Check its uplink.")
+    assert alone.endswith(" and 3 more forwarded its heartbeat. Check its uplink.")
     assert new == "At store-45. Compare their fingerprints."
 
 

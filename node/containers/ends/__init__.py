@@ -1,1 +1,0 @@
-"""Open this to change what is said of how a container ended."""

@@ -1,1 +1,0 @@
-"""Open this to change how a container becomes a virtual machine."""

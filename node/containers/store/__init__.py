@@ -1,1 +1,0 @@
-"""Open this to change what Podman keeps on the disk: images, what containers write."""
