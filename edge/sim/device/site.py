@@ -78,7 +78,7 @@ class SimMemory(Memory):
     def _store(self, content: bytes) -> None:
         self._simulated.save(MEMORY, content)
 
-    def _keep(self, promises: Mapping[str, Promise]) -> None:
+    def _store_promises(self, promises: Mapping[str, Promise]) -> None:
         self._ram.promises = dict(promises)
 
 
@@ -101,7 +101,7 @@ class SimSite(Site):
             return
         raise RuntimeFailure(f"cannot start {slot}: it would have to wait")
 
-    def _own(self, slot: Slot) -> Own:
+    def _local_replica(self, slot: Slot) -> Own:
         here, now = self.agent.here, self.clock() + self.booted_at
         runs = [e for e in self.containers.running.values() if e.slot == slot]
         return Own(
